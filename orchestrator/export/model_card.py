@@ -211,11 +211,12 @@ def _method(card: CardData) -> list[str]:
 
 
 def _source(plugin: type[Any]) -> Iterator[str]:
-    if plugin.paper:
-        yield f"Source: {plugin.paper}."  # Markdown already, as in docs/methods.md
-    if plugin.deviations:
+    """Only methods must name a paper and their deviations; an adapter may lack either."""
+    if paper := getattr(plugin, "paper", ""):
+        yield f"Source: {paper}."  # Markdown already, as in docs/methods.md
+    if deviations := getattr(plugin, "deviations", ()):
         yield "Differences from the source:"
-        yield "\n".join(f"- {d}" for d in plugin.deviations)
+        yield "\n".join(f"- {d}" for d in deviations)
 
 
 def _privacy(card: CardData) -> list[str]:
@@ -284,7 +285,7 @@ def _table(head: Sequence[str], rows: Iterable[Sequence[object]]) -> str:
 
 def _text(words: str) -> str:
     """Text from elsewhere, escaped so that it is not read as Markdown."""
-    return re.sub(r"([\\`*_{}\[\]<>#|!])", r"\\\1", words)
+    return re.sub(r"([\\`*_{}\[\]<>#|!~&$])", r"\\\1", words)
 
 
 def _code(words: str) -> str:
