@@ -1,0 +1,47 @@
+"""What is remembered of a run's split, so that each image keeps its part when files change.
+
+The record of a simulation is stored with its run. That of a site stays at the site.
+"""
+
+from typing import Annotated, Literal
+
+from pydantic import Field, StringConstraints
+
+from quorate.schemas.base import Frozen, Name
+
+Use = Literal["train", "val", "test", "free"]
+"""The part of an image. `free`: it is held out or belongs to no client, so a later run may put it into any part."""
+
+KEY_LENGTH = 8
+Keys = Annotated[str, StringConstraints(pattern=rf"^([A-Za-z0-9+/]{{{KEY_LENGTH}}})*$")]
+"""Short hashes in base64, one after the other."""
+
+
+class SplitRecord(Frozen):
+    """The parts of the images of a run, and of the runs that it started from.
+
+    keys: by use, the hashes of the images' contents, names and groups. is_complete: no earlier run lacked a record.
+    """
+
+    keys: dict[Use, Keys] = Field(repr=False)
+    is_complete: bool = True
+
+
+class EarlierRun(Frozen):
+    """The run that another one starts from. split: its record, if it was a simulation and the record was found."""
+
+    run: Name
+    seed: int = Field(ge=0)
+    split: SplitRecord | None = None
+
+
+class SplitChanges(Frozen):
+    """How the split of a run relates to that of the run that it starts from.
+
+    new: images that no earlier run had. not_tested: images that the data set aside for testing, but that an earlier run
+    learned from. is_complete: as in SplitRecord.
+    """
+
+    new: int = Field(ge=0, le=2**53)
+    not_tested: int = Field(ge=0, le=2**53)
+    is_complete: bool
