@@ -47,6 +47,9 @@ class Traits:
     seeded: the model only means something together with fixed numbers that follow from the experiment's seed.
     means: how the names of those tensors of the model begin that are means of what clients end with, such as moments. A
     late update does not add its change to them, but moves them towards its own values, as with `rounds.apply: mix`.
+    incremental: an update is the change of its client's share in a sum that the server keeps, and the client keeps that
+    share as private state. `merge` gets the plain sum of the updates in float64, and each change counts at most once.
+    once: the tensors of `form` that only the first update of an `incremental` client has.
     """
 
     sums: bool = True
@@ -64,6 +67,8 @@ class Traits:
     seeded: bool = False
     objectives: tuple[Objective, ...] = ("single_label",)
     mixed: bool = False
+    incremental: bool = False
+    once: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True)
@@ -161,6 +166,26 @@ class State:
     assignment: Mapping[str, str] = field(default_factory=dict)
 
 
+class Sum(Fold):
+    """Adds updates in float64, without weights or discounts."""
+
+    def __init__(self) -> None:
+        self.total: Tensors = {}
+
+    def add(self, client: str, update: Tensors, weight: float, discount: float) -> None:
+        """Add an update."""
+        self.total = added(self.total, update)
+
+    def result(self) -> Tensors:
+        """The sum."""
+        return self.total
+
+
+def added(total: Tensors, more: Tensors) -> Tensors:
+    """The sum in float64. A tensor that one side lacks counts as zero."""
+    return total | {name: t.double() + total.get(name, 0.0) for name, t in more.items()}
+
+
 class Method(ABC):
     """A federated method. The docstring's first line is its summary in `quorate list`.
 
@@ -243,7 +268,7 @@ class Method(ABC):
 
     def fold(self, aggregator: Aggregator, state: "State", group: str) -> Fold:
         """The fold that sums up a group's updates. By default that of the run's aggregator."""
-        return aggregator.fold(kept_by(state.server, group))
+        return Sum() if self.traits.incremental else aggregator.fold(kept_by(state.server, group))
 
     def merge(self, state: State, folded: Mapping[str, Tensors], server_lr: float) -> State:
         """The next state. folded: the result of each group's fold. By default model + server_lr * step for each."""
