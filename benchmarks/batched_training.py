@@ -14,6 +14,7 @@ from torch.nn import functional
 
 from benchmarks.machine import Where, here
 from benchmarks.markdown import place, table
+from benchmarks.process import DEFAULTS
 from quorate.schemas.base import Choice, Frozen
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.messages import ALL
@@ -151,7 +152,9 @@ def _score(method: Method, of: Setting, merged: Tensors) -> float:
 
 def _setting(dim: int) -> Setting:
     drawn = torch.randn(CLASSES, dim, generator=generator(0, "texts", dim))
-    asked = Experiment.model_validate({"name": "many", "data": {"name": "shapes"}, "method": {"name": "fedavg"}})
+    asked = Experiment.model_validate(
+        {"name": "many", "data": {"name": "shapes"}, "method": {"name": "fedavg"}, "defaults": DEFAULTS}
+    )
     names = tuple(f"class-{i}" for i in range(CLASSES))
     return Setting(asked, names, functional.normalize(drawn, dim=1), SCALE, dim, "0" * 64)
 

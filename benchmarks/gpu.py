@@ -19,6 +19,7 @@ from benchmarks import encode, epoch
 from benchmarks.encode import photos, random_weights
 from benchmarks.machine import Where, here
 from benchmarks.markdown import place, table
+from benchmarks.process import DEFAULTS
 from quorate import __version__
 from quorate.schemas.base import Choice, Frozen
 from quorate.schemas.experiment import Experiment
@@ -154,7 +155,9 @@ def _training_of(of: Setting, adapter: object, x: torch.Tensor) -> Callable[[], 
 
 def _setting(dim: int) -> Setting:
     texts = torch.nn.functional.normalize(torch.randn(CLASSES, dim, generator=generator(0)), dim=1)
-    asked = Experiment.model_validate({"name": "gpu", "data": {"name": "shapes"}, "method": {"name": "fedavg"}})
+    asked = Experiment.model_validate(
+        {"name": "gpu", "data": {"name": "shapes"}, "method": {"name": "fedavg"}, "defaults": DEFAULTS}
+    )
     return Setting(asked, tuple(f"class-{i}" for i in range(CLASSES)), texts, 100.0, dim, "0" * 64)
 
 

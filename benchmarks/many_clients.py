@@ -149,6 +149,7 @@ def experiment(together: int, versions: int, *, clients: int = CLIENTS, asked: i
     return Experiment.model_validate(
         {
             "name": "crowd",
+            "defaults": process.DEFAULTS,
             "data": {"name": "benchmarks.many_clients:Crowd", "params": {"owners": clients}},
             "method": {"name": "fedclip"},
             "rounds": {**rounds, "versions": versions, "clients_per_task": together},

@@ -1,6 +1,6 @@
 # Owners of unlike size and speed: those who learn much and answer fast are asked more often (Oort).
 name: oort
-data: {name: icons, hold_out: [emoji], partition: {name: quantity, params: {clients: 24, alpha: 0.5}}}
+data: {name: icons, params: {by_team: false}, hold_out: [emoji], partition: {name: quantity, params: {clients: 24, alpha: 0.5}}}
 model: {backbone: {name: small}}
 method: {name: fedavg, params: {weight: uniform}}  # oort asks the larger owners more often already
 selector: {name: oort, params: {most: 8}}

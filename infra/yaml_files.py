@@ -71,9 +71,8 @@ class Document:
         *parents, last = keys
         inner = self.values
         for parent in parents:
-            if isinstance(inner.get(parent), str) and (last == "params" or "params" in parents):
-                inner[parent] = {"name": inner[parent]}  # a plugin that was given by name only
-            inner = inner.setdefault(parent, {})
+            inner[parent] = _written_out(parent, inner.get(parent))
+            inner = inner[parent]
             if not isinstance(inner, dict):
                 raise ConfigError(f"{self.changed_by} {'.'.join(keys)}: {parent} has no keys")
         inner[last] = value
@@ -107,6 +106,13 @@ class Document:
         for part in location[len(own) :]:
             node = _inner(node, part)
         return own, node
+
+
+def _written_out(key: str, value: object) -> object:
+    """The mapping that a shorthand stands for: `model: small`, a plugin by its name, `true`, or no value."""
+    if isinstance(value, str):
+        return {"backbone" if key == "model" else "name": value}
+    return {} if value is None or value is True else value
 
 
 def _leaves(values: Mapping[str, Any], *above: str) -> Iterator[tuple[tuple[str, ...], Any]]:

@@ -9,7 +9,7 @@ from dataclasses import replace
 from typing import Literal
 
 import structlog
-from pydantic import ValidationError
+from pydantic import TypeAdapter, ValidationError
 
 from quorate import __version__
 from quorate.infra.presigned import WRITE_ONCE
@@ -41,7 +41,7 @@ from quorate.schemas.errors import (
     StoreError,
 )
 from quorate.schemas.evaluations import Evaluations
-from quorate.schemas.experiment import Experiment
+from quorate.schemas.experiment import Experiment, StoredExperiment
 from quorate.schemas.messages import OWN
 from quorate.schemas.run_records import Commit, Event, Final
 from quorate.schemas.validation_errors import main_error
@@ -93,6 +93,7 @@ def execute(
 
 def _run(plan: Plan, runtime: Runtime, lease: Lease, broadcast: Broadcast) -> Outcome:
     commits = Commits(lease.run, runtime.blobs)
+    plan = replace(plan, experiment=continued(plan.experiment, runtime, lease.run))
     store_experiment(plan.experiment, runtime, lease.run)
     if commits.final() is None:
         require_write_once(runtime, lease.run)
@@ -112,6 +113,12 @@ def _events_so_far(commits: Commits) -> list[Event]:
     events = commits.beginning()
     known = Evaluations(events)
     return [*events, *sites_joined_later({*known.clients, *known.held_out}, last)]
+
+
+def continued(experiment: Experiment, runtime: Runtime, run: str) -> Experiment:
+    """The experiment with the defaults that the run began with; unchanged for a new run. Raises ConfigError."""
+    stored = _stored(runtime, run)
+    return experiment if stored is None else experiment.continuing(stored)
 
 
 def store_experiment(experiment: Experiment, runtime: Runtime, run: str) -> None:
@@ -152,12 +159,19 @@ def require_write_once(runtime: Runtime, run: str) -> None:
 
 def stored_experiment(runtime: Runtime, run: str) -> Experiment:
     """The experiment of a run that was started before. Raises ConfigError if there is none, or it cannot be read."""
+    stored = _stored(runtime, run)
+    if stored is None:
+        raise ConfigError(f"there is no run {run!r} in the store", hint="quorate runs lists them")
+    return stored
+
+
+def _stored(runtime: Runtime, run: str) -> Experiment | None:
     try:
         text = runtime.blobs.read(keys.experiment(run), limit=LARGEST_EXPERIMENT)
     except BlobMissing:
-        raise ConfigError(f"there is no run {run!r} in the store", hint="quorate runs lists them") from None
+        return None
     try:
-        return Experiment.model_validate_json(text)
+        return TypeAdapter[Experiment](StoredExperiment).validate_json(text)
     except ValidationError as e:
         found = main_error(e)
         what = ": ".join(filter(None, [".".join(map(str, found["loc"])), found["msg"]]))

@@ -3,12 +3,22 @@
 `orchestrator.experiment.loader` reads it from a YAML file. Plugins validate their own params.
 """
 
+import operator
 from pathlib import Path
 from typing import Annotated, Literal, Self
 
-from pydantic import Field, NonNegativeInt, PositiveFloat, PositiveInt, field_validator, model_validator
+from pydantic import (
+    BeforeValidator,
+    Field,
+    NonNegativeInt,
+    PositiveFloat,
+    PositiveInt,
+    field_validator,
+    model_validator,
+)
 
 from quorate.schemas.base import Choice, Frozen, Label, TypedName
+from quorate.schemas.earlier_defaults import Release, as_stored, with_earlier_defaults
 from quorate.schemas.names import alike, difference
 from quorate.schemas.objective import StoredObjective
 from quorate.schemas.privacy import Enrolment, Privacy, SecureAggregation
@@ -74,7 +84,8 @@ class Rounds(Frozen):
     quorum: the number of updates that closes a round. floor: the fewest updates with which it may close at its
     deadline. grace_s: how long to wait for more updates after the quorum. deadline_s: how long a task may take.
     refill: whether clients are asked when a round closes or when an update arrives.
-    max_staleness: the largest staleness with which an update still counts. staleness: how late updates are discounted.
+    max_staleness: the largest staleness with which an update still counts. staleness: how late updates are discounted;
+    unset, it is `constant` for a method or aggregator that allows no discount.
     apply: `delta` adds updates to the current model, `mix` (FedAsync) moves it towards base + delta.
     server_lr: how far the model moves towards the mean of the updates; 1 takes it whole.
     retries: how often more clients are asked if too few updates arrive.
@@ -117,13 +128,34 @@ class Evaluate(Frozen):
     """every: evaluate each n-th version; 0: none before the last one. final: evaluate the last version.
 
     per_class: owners also report how many test images of each class are taken for which class.
-    patience: stop after so many evaluations in a row without a better validation accuracy; null never stops early.
+    patience: stop after so many evaluations in a row without a better validation score; null never stops early.
+    score: what picks the best version and the thresholds. With another one than `accuracy`, all classes count the same
+    for `alone` and `personal`. thresholds: choose on the validation images above which probability an image gets each
+    label. alone: at the end, each owner compares the result with a model of its own images alone.
+    personal: at the end, each owner adapts the joint model to its own images, and compares it as for `alone`.
     """
 
     every: NonNegativeInt = 5
     final: bool = True
     per_class: bool = Field(default=True, exclude_if=bool)
     patience: PositiveInt | None = Field(default=None, exclude_if=lambda patience: patience is None)
+    score: Literal["accuracy", "balanced_accuracy", "f1", "auc"] = Field(
+        default="accuracy", exclude_if=lambda score: score == "accuracy"
+    )
+    thresholds: bool = Field(default=False, exclude_if=operator.not_)
+    alone: bool = Field(default=True, exclude_if=bool)
+    personal: bool = Field(default=False, exclude_if=operator.not_)
+
+    @property
+    def counts_validation(self) -> bool:
+        """Whether owners report their predictions for the validation images, too."""
+        return self.thresholds or self.score != "accuracy"
+
+    @model_validator(mode="after")
+    def _check_per_class(self) -> Self:
+        if self.counts_validation and not self.per_class:
+            raise ValueError("`score` and `thresholds` need counts by class, so `per_class` must be true")
+        return self
 
     @model_validator(mode="after")
     def _check_patience(self) -> Self:
@@ -166,6 +198,7 @@ class Experiment(Frozen):
     start_s: the deadline of tasks that precede version 0.
     device: where clients train: `cpu`; `cuda`, which needs workers with a GPU; or `auto`, each worker's GPU if it has
     one and training there is faster.
+    defaults: the release whose defaults hold for unset keys and for the method. A run that goes on keeps its own.
     """
 
     name: TypedName
@@ -188,11 +221,29 @@ class Experiment(Frozen):
     sites: tuple[TypedName, ...] | None = None
     start_s: Seconds = Field(default=600.0, gt=0)
     device: Literal["auto", "cpu", "cuda"] = Field(default="auto", exclude_if=lambda device: device == "auto")
+    defaults: Release = "0.4"
+
+    @classmethod
+    def from_stored(cls, values: object) -> Self:
+        """The experiment that a run of any release has stored. Raises ValidationError."""
+        return cls.model_validate(as_stored(values))
+
+    def continuing(self, stored: "Experiment") -> Self:
+        """This experiment with the defaults of a stored one, unless it names its own."""
+        if self.defaults == stored.defaults or "defaults" in self.model_fields_set:
+            return self
+        given = {key: getattr(self, key) for key in self.model_fields_set}
+        return self.model_validate(given | {"defaults": stored.defaults})
 
     @property
     def is_protected(self) -> bool:
         """Whether the run has differential privacy or secure aggregation."""
         return bool(self.privacy or self.secure_aggregation)
+
+    @model_validator(mode="before")
+    @classmethod
+    def _apply_earlier_defaults(cls, value: object) -> object:
+        return with_earlier_defaults(value) if isinstance(value, dict) else value
 
     @field_validator("secure_aggregation", mode="before")
     @classmethod
@@ -207,6 +258,18 @@ class Experiment(Frozen):
             raise ValueError("name at least one site, each once")
         return self
 
+    @model_validator(mode="after")
+    def _check_evaluate(self) -> Self:
+        if self.objective == "captions" and (self.evaluate.counts_validation or self.evaluate.personal):
+            raise ValueError("captions have no classes: leave out evaluate.score, thresholds and personal")
+        if self.privacy and self.evaluate.thresholds:
+            raise ValueError("the privacy budget does not cover evaluate.thresholds: leave it out")
+        return self
+
+
+StoredExperiment = Annotated[Experiment, BeforeValidator(as_stored)]
+"""An experiment in stored JSON or in a message, which an earlier release may have written."""
+
 
 class Setting(Frozen):
     """The experiment as workers get it, with the classes and the backbone's fingerprint that the run has agreed on.
@@ -214,7 +277,7 @@ class Setting(Frozen):
     Both are null in a `describe` task, which asks for them.
     """
 
-    experiment: Experiment
+    experiment: StoredExperiment
     classes: tuple[str, ...] | None = None
     fingerprint: str | None = None
 

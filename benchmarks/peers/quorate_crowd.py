@@ -92,6 +92,7 @@ def experiment(rounds: int, together: int = TOGETHER) -> Experiment:
     return Experiment.model_validate(
         {
             "name": "crowd",
+            "defaults": process.DEFAULTS,
             "data": {"name": f"{NAME}:Clients"},
             "model": {"backbone": {"name": f"{NAME}:Pixels"}},
             "method": {"name": "fedavg"},

@@ -5,9 +5,7 @@ from pathlib import Path
 
 from benchmarks import icon_owners, process
 from benchmarks.study import Arm, Study, differences
-from quorate.orchestrator.experiment.loader import read_experiment
 
-EXPERIMENT = Path(__file__).parents[2] / "experiments" / "private.yaml"
 BUDGETS = {f"epsilon {epsilon}": (f"privacy.epsilon={epsilon}",) for epsilon in (8, 3, 1)}
 TWELVE = ("data={name: icons, hold_out: [emoji]}", "rounds={versions: 5, in_flight: 12, quorum: 12, floor: 12}")
 OVERRIDES: dict[str, tuple[str, ...]] = {
@@ -22,7 +20,7 @@ OVERRIDES: dict[str, tuple[str, ...]] = {
 
 def arm(overrides: tuple[str, ...], seed: int, cache: Path) -> dict[str, float]:
     """Accuracies in percent."""
-    report = process.run(read_experiment(EXPERIMENT, (*overrides, f"seed={seed}")), cache)[1].report
+    report = process.run(process.read("private", *overrides, f"seed={seed}"), cache)[1].report
     return {name: icon_owners.numbers(report)[name] for name in ("own tests", "held out")}
 
 

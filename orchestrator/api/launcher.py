@@ -107,6 +107,7 @@ def _choose(
         if name is None:
             return experiment, stack.enter_context(run_names.free_name(runtime, experiment.name))
         chosen, message = run_names.next_attempt(runtime, experiment, valid_run_name(name))
+        experiment = runs.continued(experiment, runtime, chosen)
     else:
         chosen, message = valid_run_name(name or ""), ""
         experiment = runs.stored_experiment(runtime, chosen)

@@ -72,7 +72,10 @@ def ending(runtime: Runtime, name: str) -> tuple[str, str] | None:
 
 def holds(runtime: Runtime, name: str, experiment: Experiment) -> bool:
     """Whether the store has a run of this name with exactly this experiment. Raises ConfigError."""
-    return runs.exists(runtime, name) and canonical(runs.stored_experiment(runtime, name)) == canonical(experiment)
+    if not runs.exists(runtime, name):
+        return False
+    stored = runs.stored_experiment(runtime, name)
+    return canonical(stored) == canonical(experiment.continuing(stored))
 
 
 def _numbered(name: str) -> Iterator[str]:

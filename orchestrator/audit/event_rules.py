@@ -104,7 +104,7 @@ class History:
     # --- one method per kind of event
 
     def _started(self, event: Event) -> None:
-        experiment = Experiment.model_validate(event.facts["experiment"])
+        experiment = Experiment.from_stored(event.facts["experiment"])
         self.spec, self.privacy = experiment.rounds, experiment.privacy
         self.may_stop = bool(experiment.privacy or experiment.evaluate.patience)
 

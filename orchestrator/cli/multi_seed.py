@@ -8,15 +8,18 @@ import re
 from pathlib import Path
 
 from quorate.infra.settings import require_extra
+from quorate.infra.yaml_files import read_mapping
 from quorate.orchestrator.api import launcher, run_names
 from quorate.orchestrator.cli.compare import compare_runs
-from quorate.orchestrator.experiment.loader import read_experiment
+from quorate.orchestrator.experiment.loader import normalised, read_experiment
 from quorate.orchestrator.formatting import print_error
 from quorate.orchestrator.storage import keys
 from quorate.orchestrator.storage.more_versions import is_extension
 from quorate.orchestrator.storage.run_folder import FOLDER, read_report
+from quorate.schemas.earlier_defaults import as_stored
 from quorate.schemas.errors import ConfigError, QuorateError
 from quorate.schemas.experiment import Experiment
+from quorate.schemas.validation_errors import parse
 
 MAX_SEEDS = 1000
 
@@ -65,19 +68,21 @@ def parse_seeds(text: str) -> tuple[int, ...]:
 def _refuse_other_experiment(experiment: Experiment, folder: Path) -> None:
     """Raises ConfigError if the folder has the result of another experiment. A failed one may have been changed."""
     known = _known(folder)
-    if known not in (None, experiment) and _is_finished(folder) and not _gets_more_versions(experiment, folder):
+    if known is None or known == experiment.continuing(known):
+        return
+    if _is_finished(folder) and not _gets_more_versions(experiment, folder):
         raise ConfigError(f"{folder} belongs to another experiment", hint="choose another --name, or move it away")
 
 
 def _known(folder: Path) -> Experiment | None:
     """The experiment whose result is in a folder."""
     path = folder / "experiment.yaml"
-    return read_experiment(path) if path.exists() else None
+    return normalised(parse(Experiment, as_stored(read_mapping(path)), str(path))) if path.exists() else None
 
 
 def _gets_more_versions(experiment: Experiment, folder: Path) -> bool:
     known = _known(folder)
-    return known is not None and is_extension(known, experiment)
+    return known is not None and is_extension(known, experiment.continuing(known))
 
 
 def _is_finished(folder: Path) -> bool:

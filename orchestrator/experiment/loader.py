@@ -1,12 +1,14 @@
 """Reads an experiment from a YAML file, and loads its plugins into a plan. Reads neither stores nor data."""
 
 from collections.abc import Callable, Iterable
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 from quorate.infra.yaml_files import DEEPEST, Document
 from quorate.orchestrator.experiment import starting_model
 from quorate.orchestrator.experiment.compatibility import incompatibility
+from quorate.orchestrator.experiment.following import fitting_codec, fitting_rounds
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.experiment.plugin_list import FAMILIES
 from quorate.orchestrator.experiment.privacy_rules import privacy_conflicts
@@ -55,7 +57,8 @@ def parse_experiment(document: Document, folder: Path) -> Experiment:
         return plugins.absolute_paths(plugin, params, folder)
 
     start = Path.cwd() if "start_from" in changed else folder
-    return _with_shared_tasks(_with_start(with_params(experiment, parsed), start))
+    experiment = _with_start(with_params(experiment, parsed), start)
+    return _with_shared_tasks(_following_plugins(experiment, changed))
 
 
 def normalised(experiment: Experiment) -> Experiment:
@@ -102,6 +105,26 @@ def _with_start(experiment: Experiment, folder: Path) -> Experiment:
     if model.classes is None:
         model = model.model_copy(update={"classes": starting_model.read(file).facts.classes or None})
     return experiment.model_copy(update={"start_from": str(file), "model": model})
+
+
+def _following_plugins(experiment: Experiment, changed: list[str]) -> Experiment:
+    """The experiment with the keys that follow its method and aggregator. changed: the paths of the overrides."""
+    traits = plugins.load(FAMILIES["method"], experiment.method).traits
+    aggregator = _loaded("aggregator", experiment.aggregator, Aggregator)
+    lossless = plugins.load(FAMILIES["codec"], experiment.codec).lossless
+    is_chosen = partial(_is_chosen, experiment, changed)
+    rounds = fitting_rounds(experiment.rounds, traits, aggregator, is_chosen)
+    codec = fitting_codec(experiment, traits, is_chosen, lossless=lossless)
+    return experiment.model_copy(update={"rounds": rounds, "codec": codec})
+
+
+def _is_chosen(experiment: Experiment, changed: list[str], path: str) -> bool:
+    """Whether a key is set. If an override replaces method or aggregator, the file's keys were meant for another."""
+    section, _, key = path.rpartition(".")
+    if key not in (getattr(experiment, section) if section else experiment).model_fields_set:
+        return False
+    is_overridden = _is_within(path, changed) or any(_is_within(inner, [path]) for inner in changed)
+    return is_overridden or not (_is_within("method.name", changed) or _is_within("aggregator.name", changed))
 
 
 def _with_shared_tasks(experiment: Experiment) -> Experiment:

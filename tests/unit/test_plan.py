@@ -538,15 +538,10 @@ def _plan(write: Any, method: str, *overrides: str) -> Plan:
         ("Exact", "transforms=[{name: clip, params: {norm: 1}}]", "transforms change them; leave out transforms"),
         ("Exact", f"transforms=[{{name: '{HERE}:Nothing'}}]", "transforms change them; leave out transforms"),
         ("Unsummable", "aggregator.name=mean", "must not be added, but aggregator mean adds them"),
-        ("Undiscounted", "rounds.max_staleness=1", "use rounds.staleness: constant or rounds.max_staleness: 0"),
+        ("Undiscounted", "rounds.staleness=sqrt", "use rounds.staleness: constant or rounds.max_staleness: 0"),
         ("Adding", f"aggregator.name={HERE}:Keep", "leave out aggregator, rounds.apply and rounds.server_lr"),
         ("Adding", "rounds.apply=mix", "leave out aggregator, rounds.apply and rounds.server_lr"),
         ("Adding", "rounds.server_lr=0.5", "leave out aggregator, rounds.apply and rounds.server_lr"),
-        (
-            "Pooled",
-            "seed=0",
-            "trains one client for all, but rounds.in_flight is 8; use in_flight: 1, quorum: 1 and floor: 1",
-        ),
     ],
 )
 def test_parts_that_would_give_a_wrong_result_are_refused(write: Any, method: str, override: str, says: str) -> None:
