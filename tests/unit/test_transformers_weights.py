@@ -55,7 +55,7 @@ def test_pixels_features_and_logits_are_those_of_transformers(tmp_path, activati
 
 
 def test_what_a_config_leaves_out_has_the_default_of_transformers():
-    ours, theirs = _transformers._Config(model_type="clip").model_dump(), transformers.CLIPConfig().to_dict()
+    ours, theirs = _transformers._Config().model_dump(), transformers.CLIPConfig().to_dict()
     assert ours["projection_dim"] == theirs["projection_dim"]
     for tower in ("text_config", "vision_config"):
         assert ours[tower].items() <= theirs[tower].items()
@@ -86,7 +86,7 @@ def test_an_export_holds_the_backbone_in_the_form_of_open_clip(saved, tmp_path):
 @pytest.mark.parametrize(
     ("file", "change", "message"),
     [
-        ("config.json", {"model_type": "siglip"}, "model_type: Input should be 'clip'"),
+        ("config.json", {"model_type": "blip"}, "model_type: Input should be 'clip' or 'siglip'"),
         ("config.json", {"text_config": {"hidden_act": "gelu"}}, "different activations"),
         ("config.json", {"text_config": {"layer_norm_eps": 1e-6}}, "layer_norm_eps"),
         ("config.json", {"text_config": {"num_hidden_layers": 10**9}}, "num_hidden_layers"),

@@ -214,5 +214,5 @@ def test_a_folder_for_transformers_without_a_whole_clip_is_refused(tmp_path: Pat
     (tmp_path / "config.json").write_text('{"model_type": "clip"}', encoding="utf-8")
     torch.save({"text_model.embeddings.weight": torch.zeros(2)}, tmp_path / "pytorch_model.bin")
     found = load("quorate.workers.models", Choice(name="open_clip", params={"weights": str(tmp_path)}))
-    with pytest.raises(ConfigError, match=r"is missing.*save a whole CLIPModel"):
+    with pytest.raises(ConfigError, match=r"is missing.*save the whole model"):
         found.check_weights()

@@ -114,7 +114,7 @@ class Features:
         wanted = {f"text:{digest(canonical([name, *prompts]))}": name for name in classes}
         rows = self.cache.read(wanted, 4 * self.backbone.dim)
         if fresh := {k: name for k, name in wanted.items() if k not in rows}:
-            rows |= run_to_end(lambda: self.cache.write({k: self._text(name, prompts) for k, name in fresh.items()}))
+            rows |= run_to_end(lambda: self.cache.write(self._encode_classes(fresh, prompts)))
         data = b"".join(rows[k] for k in wanted)
         return torch.from_numpy(np.frombuffer(data, "<f4").reshape(len(wanted), self.backbone.dim).astype(np.float32))
 
@@ -199,10 +199,15 @@ class Features:
             {k: row.numpy().astype("<f2").tobytes() for k, row in zip(chunk.fresh, rows, strict=True)}
         )
 
-    def _text(self, name: str, prompts: Sequence[str]) -> bytes:
-        rows = self.backbone.encode_texts([p.replace("{}", name) for p in prompts])
-        mean = torch.nn.functional.normalize(rows, dim=1).mean(dim=0)
-        return torch.nn.functional.normalize(mean, dim=0).numpy().astype("<f4").tobytes()
+    def _encode_classes(self, names: dict[str, str], prompts: Sequence[str]) -> dict[str, bytes]:
+        """Features of class names by key. One call encodes all texts, because a backbone pads every call's batch."""
+        rows = self.backbone.encode_texts([p.replace("{}", name) for name in names.values() for p in prompts])
+        return {key: _mean_direction(own) for key, own in zip(names, rows.split(len(prompts)), strict=True)}
+
+
+def _mean_direction(rows: torch.Tensor) -> bytes:
+    mean = torch.nn.functional.normalize(rows, dim=1).mean(dim=0)
+    return torch.nn.functional.normalize(mean, dim=0).numpy().astype("<f4").tobytes()
 
 
 def _reader(files: int, processes: DecodingProcesses) -> Reader:

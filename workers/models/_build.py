@@ -15,6 +15,7 @@ import torch
 from torch import nn
 
 from quorate.schemas.errors import ConfigError
+from quorate.workers.models._reproducible import BATCH
 from quorate.workers.models._weights import ARRAYS, HINT, one_line, read, with_whole_table
 from quorate.workers.tensors import Tensors
 
@@ -41,6 +42,8 @@ class Checkpoint:
     precision: of the computation in the towers. With fp32, and without TF32, machines agree to about 1e-3.
     published: whether open_clip publishes this file under this name, so that it may be resized as open_clip does.
     of_transformers: the weights are for transformers. The name is then that of their config, unknown to open_clip.
+    vocabulary: the file of SigLIP's tokenizer, for such weights.
+    cpu_batch: rows that a CPU encodes together. Another number may change the last bit of features that runs rely on.
     """
 
     name: str
@@ -51,6 +54,19 @@ class Checkpoint:
     precision: Precision = "fp32"
     published: bool = False
     of_transformers: bool = False
+    vocabulary: Path | None = None
+    cpu_batch: int = BATCH
+
+    @property
+    def model_config(self) -> dict[str, Any]:
+        """The architecture without the hash of its tokenizer, which open_clip would refuse."""
+        return {key: value for key, value in self.architecture.items() if key != "tokenizer"}
+
+    @property
+    def needs_tanh(self) -> bool:
+        """Whether the config asks for GELU with tanh in an image tower of timm, where open_clip ignores that."""
+        vision = self.architecture["vision_cfg"]
+        return bool(vision.get("timm_model_name")) and vision.get("act_kwargs") == {"approximate": "tanh"}
 
 
 def library(config: Path | None = None) -> Any:
@@ -75,12 +91,21 @@ def build(checkpoint: Checkpoint, device: torch.device) -> nn.Module:
         _fill(model, read(checkpoint.weights, of_transformers=checkpoint.of_transformers), checkpoint)
     elif device != SHAPES_ONLY:
         _fill_from_arrays(model, checkpoint)
+    if checkpoint.needs_tanh:
+        _use_tanh(model.visual)
     frozen: nn.Module = model.eval().requires_grad_(False)
     return frozen
 
 
+def _use_tanh(tower: nn.Module) -> None:
+    for layer in tower.modules():
+        if isinstance(layer, nn.GELU):
+            layer.approximate = "tanh"
+
+
 def _empty(checkpoint: Checkpoint, device: torch.device) -> Any:
     open_clip = library(checkpoint.config)
+    config = checkpoint.model_config if checkpoint.of_transformers else {}
     with device if device == SHAPES_ONLY else nullcontext(), _without_warning("No pretrained weights loaded"):
         return open_clip.create_model(
             "ViT-B-32" if checkpoint.of_transformers else checkpoint.name,  # whose sizes are all replaced below
@@ -88,7 +113,8 @@ def _empty(checkpoint: Checkpoint, device: torch.device) -> Any:
             pretrained_text=False,
             precision=checkpoint.precision,
             device=device,
-            **(checkpoint.architecture if checkpoint.of_transformers else {}),
+            force_custom_text=config.pop("custom_text", False),
+            **config,
         )
 
 
@@ -163,7 +189,7 @@ def _difference(wanted: Tensors, given: Tensors, checkpoint: Checkpoint) -> str:
 def _cure(tensors: Tensors, checkpoint: Checkpoint) -> str:
     """A hint that names the architecture of these weights, if open_clip knows it and it can be set."""
     if checkpoint.of_transformers:
-        return "save a whole CLIPModel, with both towers: model.save_pretrained(FOLDER)"
+        return "save the whole model, with both towers: model.save_pretrained(FOLDER)"
     if checkpoint.name.startswith("local-dir:"):
         return "open_clip_config.json must have the sizes that the weights were trained with"
     return next(

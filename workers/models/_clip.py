@@ -3,7 +3,7 @@
 import copy
 import hashlib
 from abc import abstractmethod
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from functools import cached_property
 from typing import Any
 
@@ -16,7 +16,7 @@ from quorate.schemas.base import canonical
 from quorate.schemas.errors import ConfigError
 from quorate.workers import device as devices
 from quorate.workers.data.image_transform import ImageTransform
-from quorate.workers.models import _prompt_embeddings
+from quorate.workers.models import _prompt_embeddings, _siglip
 from quorate.workers.models._base import Backbone
 from quorate.workers.models._build import SHAPES_ONLY, Checkpoint, Precision, build, library
 from quorate.workers.models._reproducible import deterministic, encode
@@ -89,14 +89,17 @@ class Clip(Backbone):
 
     def encode_images(self, batch: torch.Tensor) -> torch.Tensor:
         """Features of preprocessed images: float32 (B, 3, H, W) -> float32 (B, D) on CPU, raw, not normalised."""
-        dtype = DTYPES[self.checkpoint.precision]
-        return encode(lambda rows: self._model.encode_image(rows.to(dtype)), batch, self.device, self.dim)
+        model, dtype = self._model, DTYPES[self.checkpoint.precision]
+        return self._encode(lambda rows: model.encode_image(rows.to(dtype)), batch)
 
     def encode_texts(self, texts: Sequence[str]) -> torch.Tensor:
         """Features of N texts: float32 (N, D) on CPU, raw, not normalised. Longer texts than the context are cut."""
         if not texts:
             return torch.zeros(0, self.dim)
-        return encode(self._model.encode_text, self._tokenizer(list(texts)), self.device, self.dim)
+        return self._encode(self._model.encode_text, self._tokenizer(list(texts)))
+
+    def _encode(self, tower: Callable[[torch.Tensor], torch.Tensor], rows: torch.Tensor) -> torch.Tensor:
+        return encode(tower, rows, self.device, self.dim, self.checkpoint.cpu_batch)
 
     def overlong(self, texts: Sequence[str]) -> list[str]:
         """The texts that are too long for the text tower to read to the end. Builds no model. Raises ConfigError."""
@@ -146,13 +149,20 @@ class Clip(Backbone):
 
     @cached_property
     def _tokenizer(self) -> Any:
-        if self.checkpoint.of_transformers:
-            return library().SimpleTokenizer(context_length=self.checkpoint.architecture["text_cfg"]["context_length"])
         try:
-            return library(self.checkpoint.config).get_tokenizer(self.checkpoint.name)
+            return _load_tokenizer(self.checkpoint)
         except Exception as e:  # tokenizer libraries, the hub and files raise all kinds of errors
             hint = f"pip install {e.name}" if isinstance(e, ModuleNotFoundError) else TOKENIZER_HINT
             raise ConfigError(f"no tokenizer for {self.checkpoint.name}: {one_line(e)}", hint=hint) from e
+
+
+def _load_tokenizer(checkpoint: Checkpoint) -> Any:
+    if not checkpoint.of_transformers:
+        return library(checkpoint.config).get_tokenizer(checkpoint.name)
+    length = checkpoint.architecture["text_cfg"]["context_length"]
+    if checkpoint.vocabulary:
+        return _siglip.Tokenizer(checkpoint.vocabulary, length)
+    return library().SimpleTokenizer(context_length=length)
 
 
 def is_cut(tokenizer: Any, text: str) -> bool:

@@ -92,11 +92,12 @@ def _weights(folder: Path) -> Path:
 def _tokenizer(folder: Path) -> str:
     """Hex sha256 of all files that the tokenizer may use, because others give other tokens. Raises ConfigError."""
     files = sorted(p for ending in ("json", "txt", "model") for p in folder.glob(f"*.{ending}") if p.name != CONFIG)
-    lines = "".join(f"{path.name} {_sha256(path)}\n" for path in files)
+    lines = "".join(f"{path.name} {file_hash(path)}\n" for path in files)
     return hashlib.sha256(lines.encode()).hexdigest()
 
 
-def _sha256(path: Path) -> str:
+def file_hash(path: Path) -> str:
+    """Hex sha256 of a file of a tokenizer. Raises ConfigError."""
     try:
         return hashlib.sha256(read_whole(path, MAX_TOKENIZER_SIZE)).hexdigest()
     except OSError as e:

@@ -16,7 +16,7 @@ def embeddings(model: Any, tokenizer: Any, text: str) -> torch.Tensor:
     tokens = tokenizer([text])[0]
     end = int((tokens == tokenizer.eot_token_id).nonzero()[0])
     with torch.no_grad():
-        found: torch.Tensor = table(tokens[1:end].to(table.weight.device)).float().cpu()
+        found: torch.Tensor = table(tokens[_start(tokenizer) : end].to(table.weight.device)).float().cpu()
     return found
 
 
@@ -26,16 +26,21 @@ def encode(model: Any, tokenizer: Any, texts: Sequence[str], context: torch.Tens
     context: float32 (M, W). Gradients reach it. Returns float32 (N, D) on its device, raw. Raises ConfigError.
     """
     table = _table(model, tokenizer)
-    with _replaced(table, context):
+    with _replaced(table, context, _start(tokenizer)):
         rows: torch.Tensor = model.encode_text(tokenizer(list(texts)).to(table.weight.device))
     return rows.float().to(context.device)
 
 
+def _start(tokenizer: Any) -> int:
+    """Where the words of a text begin: after the start token, which SigLIP does not have."""
+    return 1 if hasattr(tokenizer, "sot_token_id") else 0
+
+
 @contextmanager
-def _replaced(table: nn.Module, context: torch.Tensor) -> Iterator[None]:
+def _replaced(table: nn.Module, context: torch.Tensor, start: int) -> Iterator[None]:
     def replace(module: nn.Module, given: Any, found: torch.Tensor) -> torch.Tensor:
         own = context.to(found).expand(len(found), -1, -1)
-        return torch.cat([found[:, :1], own, found[:, 1 + len(context) :]], dim=1)
+        return torch.cat([found[:, :start], own, found[:, start + len(context) :]], dim=1)
 
     hook = table.register_forward_hook(replace)
     try:
@@ -45,7 +50,7 @@ def _replaced(table: nn.Module, context: torch.Tensor) -> Iterator[None]:
 
 
 def _table(model: Any, tokenizer: Any) -> Any:
-    """The token embedding of any CLIP whose texts have a start and an end token. Raises ConfigError."""
+    """The token embedding of any CLIP whose texts have an end token. Raises ConfigError."""
     text_tower = getattr(model, "text", model)
     if not hasattr(text_tower, "token_embedding") or not hasattr(tokenizer, "eot_token_id"):
         raise ConfigError("this backbone's text tower has no prompt that could be learnt")

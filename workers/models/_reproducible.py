@@ -23,7 +23,11 @@ Rows = list[torch.Tensor]
 
 
 def encode(
-    tower: Callable[[torch.Tensor], torch.Tensor], batch: torch.Tensor, device: torch.device, dim: int
+    tower: Callable[[torch.Tensor], torch.Tensor],
+    batch: torch.Tensor,
+    device: torch.device,
+    dim: int,
+    cpu_batch: int = BATCH,
 ) -> torch.Tensor:
     """The output of a tower for N rows, float32 (N, dim) on CPU. The rows are computed in batches of a fixed size.
 
@@ -35,7 +39,7 @@ def encode(
         with torch.no_grad():
             return tower(_on(device, rows)).float().cpu()
 
-    size = BATCH_OF.get(device.type, BATCH)
+    size = cpu_batch if device.type == "cpu" else BATCH_OF.get(device.type, BATCH)
     batches = [_padded(rows, size) for rows in torch.split(batch, size)] if len(batch) else []
     with deterministic() as threads:
         parallel = PARALLEL.get(device.type, threads)

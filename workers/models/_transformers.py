@@ -1,4 +1,4 @@
-"""Finds a CLIPModel of Hugging Face's transformers in a folder, and describes it as an architecture of open_clip.
+"""Finds a CLIPModel or SiglipModel of transformers in a folder, and describes it as an architecture of open_clip.
 
 transformers leaves defaults out of its files, so those below must be its own. Whatever open_clip would compute
 differently is refused.
@@ -9,17 +9,21 @@ from pathlib import Path
 from typing import Any, Literal, TypeVar
 
 from pydantic import BaseModel, Field, PositiveInt, ValidationError
+from tqdm import tqdm
 
 from quorate.infra.files import read_whole
 from quorate.schemas.errors import ConfigError
+from quorate.workers.models import _siglip
 from quorate.workers.models._build import Checkpoint, library
 from quorate.workers.models._bundled import MEAN, STD
-from quorate.workers.models._folder import MAX_TOKENIZER_SIZE, Spread
+from quorate.workers.models._folder import MAX_TOKENIZER_SIZE, Spread, file_hash
 from quorate.workers.models._weights import FOR_OPEN_CLIP, one_line
 
 CONFIG = "config.json"
 WEIGHTS = ("model.safetensors", "pytorch_model.bin")
 """The first that exists is used."""
+
+TOKENIZER = ("vocab.json", "tokenizer.json", "tokenizer_config.json", _siglip.VOCABULARY)
 
 Parsed = TypeVar("Parsed", bound=BaseModel)
 
@@ -51,10 +55,13 @@ class _Vision(_Tower):
     patch_size: PositiveInt = 32
 
 
+class _Kind(BaseModel):
+    model_type: Literal["clip", "siglip"]
+
+
 class _Config(BaseModel):
     """In older files, `text_config_dict` and `vision_config_dict` take precedence."""
 
-    model_type: Literal["clip"]
     projection_dim: PositiveInt = 512
     text_config: _Text = _Text()
     vision_config: _Vision = _Vision()
@@ -75,14 +82,23 @@ class _Processor(BaseModel):
     do_normalize: Literal[True] = True
 
 
+class _HiddenBar(tqdm):  # type: ignore[misc]
+    """Replaces the hub's progress bar, which appears even if there is nothing to download."""
+
+    def __init__(self, *args: Any, **options: Any) -> None:
+        super().__init__(*args, **options | {"disable": True})
+
+
 def download(repo: str) -> Path:
     """The folder of `NAME` or `NAME@REVISION` in the hub's cache, with one file of weights. Raises the hub's errors."""
-    from huggingface_hub import snapshot_download  # noqa: PLC0415
+    from huggingface_hub import snapshot_download, try_to_load_from_cache  # noqa: PLC0415
 
     name, _, revision = repo.partition("@")
     for weights in WEIGHTS:
-        wanted = [CONFIG, "*processor_config.json", "vocab.json", "tokenizer.json", weights]
-        folder = Path(snapshot_download(name, revision=revision or None, allow_patterns=wanted))
+        wanted = [CONFIG, "*processor_config.json", *TOKENIZER, weights]
+        is_cached = isinstance(try_to_load_from_cache(name, weights, revision=revision or None), str)
+        bar = _HiddenBar if is_cached else None
+        folder = Path(snapshot_download(name, revision=revision or None, allow_patterns=wanted, tqdm_class=bar))
         if (folder / weights).exists():
             break
     return folder
@@ -90,14 +106,35 @@ def download(repo: str) -> Path:
 
 def find(folder: Path) -> Checkpoint:
     """The checkpoint in a folder that `save_pretrained` wrote. Raises ConfigError."""
-    config = _parse(_Config, _read(folder / CONFIG), folder)
+    config = _read(folder / CONFIG)
+    if _parse(_Kind, config, folder).model_type == "siglip":
+        return _find_siglip(folder, _parse(_siglip.Config, config, folder))
+    return _find_clip(folder, _parse(_Config, config, folder))
+
+
+def _find_siglip(folder: Path, config: _siglip.Config) -> Checkpoint:
+    vocabulary = folder / _siglip.VOCABULARY
+    if not vocabulary.exists():
+        raise _unsupported(folder, f"it has no {vocabulary.name}, the file of SigLIP's tokenizer")
+    if _read(folder / "tokenizer_config.json").get("do_lower_case") is False:
+        raise _unsupported(folder, "its tokenizer keeps capital letters")
+    architecture = config.architecture() | {"tokenizer": file_hash(vocabulary)}
+    preprocess = _preprocess(folder, config.vision_config.image_size, config.processor())
+    return Checkpoint(
+        str(folder / CONFIG),
+        _weights(folder),
+        architecture,
+        preprocess,
+        of_transformers=True,
+        vocabulary=vocabulary,
+        cpu_batch=_siglip.CPU_BATCH,
+    )
+
+
+def _find_clip(folder: Path, config: _Config) -> Checkpoint:
     text, vision = config.text_config_dict or config.text_config, config.vision_config_dict or config.vision_config
     if text.hidden_act != vision.hidden_act:
         raise _unsupported(folder, "its towers have different activations")
-    weights = next((folder / name for name in WEIGHTS if (folder / name).exists()), None)
-    if weights is None:
-        hint = "save them as one file: model.save_pretrained(FOLDER, max_shard_size='16GB')"
-        raise ConfigError(f"weights {folder}: there is no {' or '.join(WEIGHTS)}", hint=hint)
     _check_vocabulary(folder)
     patches = {"image_size": vision.image_size, "patch_size": vision.patch_size}
     tokens = {"context_length": text.max_position_embeddings, "vocab_size": text.vocab_size}
@@ -107,13 +144,23 @@ def find(folder: Path) -> Checkpoint:
         "vision_cfg": {**vision.sizes(), **patches, "head_width": vision.hidden_size // vision.num_attention_heads},
         "text_cfg": {**text.sizes(), **tokens, "heads": text.num_attention_heads},
     }
-    preprocess = _preprocess(folder, vision.image_size)
-    return Checkpoint(str(folder / CONFIG), weights, architecture, preprocess, of_transformers=True)
+    preprocess = _preprocess(folder, vision.image_size, {})
+    return Checkpoint(str(folder / CONFIG), _weights(folder), architecture, preprocess, of_transformers=True)
 
 
-def _preprocess(folder: Path, side: int) -> dict[str, Any]:
-    """Arguments of open_clip's PreprocessCfg; none, and so OpenAI's, if the folder has no processor."""
+def _weights(folder: Path) -> Path:
+    weights = next((folder / name for name in WEIGHTS if (folder / name).exists()), None)
+    if weights is None:
+        hint = "save them as one file: model.save_pretrained(FOLDER, max_shard_size='16GB')"
+        raise ConfigError(f"weights {folder}: there is no {' or '.join(WEIGHTS)}", hint=hint)
+    return weights
+
+
+def _preprocess(folder: Path, side: int, defaults: dict[str, Any]) -> dict[str, Any]:
+    """Arguments of open_clip's PreprocessCfg; none, and so OpenAI's, without a processor and without defaults."""
     found = _read(folder / "processor_config.json").get("image_processor") or _read(folder / "preprocessor_config.json")
+    if isinstance(found, dict):
+        found = defaults | found
     if not found:
         return {}
     processor, square = _parse(_Processor, found, folder), {"height": side, "width": side}

@@ -1,0 +1,119 @@
+"""SigLIP as Hugging Face's transformers saves it: its config as an architecture of open_clip, and its tokenizer.
+
+transformers leaves defaults out of its files, so those below must be its own.
+"""
+
+import string
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Any, Literal, Self
+
+import torch
+from pydantic import BaseModel, Field, PositiveInt, model_validator
+
+VOCABULARY = "spiece.model"
+
+CPU_BATCH = 4
+"""With towers of this size, larger batches are no faster on a CPU, and padding them takes seconds."""
+
+TIMM_SIZES = {(768, 12): "base", (1024, 16): "large", (1152, 16): "so400m"}
+"""timm's names of image towers, by width and number of heads. The shapes of the weights confirm the other sizes."""
+
+NO_PUNCTUATION = str.maketrans("", "", string.punctuation)
+
+
+class _Tower(BaseModel):
+    hidden_size: PositiveInt = 768
+    intermediate_size: PositiveInt = 3072
+    num_attention_heads: PositiveInt = 12
+    num_hidden_layers: int = Field(default=12, ge=1, le=256)
+    hidden_act: Literal["gelu_pytorch_tanh"] = "gelu_pytorch_tanh"
+    layer_norm_eps: float = Field(default=1e-6, ge=1e-6, le=1e-6)
+
+
+class _Text(_Tower):
+    max_position_embeddings: PositiveInt = 64
+    vocab_size: PositiveInt = 32000
+
+    def for_open_clip(self) -> dict[str, Any]:
+        return {
+            "context_length": self.max_position_embeddings,
+            "vocab_size": self.vocab_size,
+            "hf_tokenizer_name": ".",  # open_clip looks for it in the model's folder
+            "width": self.hidden_size,
+            "heads": self.num_attention_heads,
+            "layers": self.num_hidden_layers,
+            "mlp_ratio": (self.intermediate_size + 0.5) / self.hidden_size,  # open_clip multiplies and rounds down
+            "no_causal_mask": True,
+            "proj_bias": True,
+            "pool_type": "last",
+            "norm_kwargs": {"eps": self.layer_norm_eps},
+            "act_kwargs": {"approximate": "tanh"},
+        }
+
+
+class _Vision(_Tower):
+    image_size: PositiveInt = 224
+    patch_size: PositiveInt = 16
+
+    @model_validator(mode="after")
+    def _known_to_timm(self) -> Self:
+        if (self.hidden_size, self.num_attention_heads) not in TIMM_SIZES:
+            raise ValueError(f"the image tower has none of the sizes {', '.join(TIMM_SIZES.values())}")
+        return self
+
+    def for_open_clip(self) -> dict[str, Any]:
+        size = TIMM_SIZES[self.hidden_size, self.num_attention_heads]
+        return {
+            "image_size": self.image_size,
+            "timm_model_name": f"vit_{size}_patch{self.patch_size}_siglip_{self.image_size}",
+            "timm_pool": "map",
+            "timm_proj": "none",
+            "act_kwargs": {"approximate": "tanh"},
+        }
+
+
+class Config(BaseModel):
+    """The config.json of a SiglipModel."""
+
+    text_config: _Text = _Text()
+    vision_config: _Vision = _Vision()
+
+    def architecture(self) -> dict[str, Any]:
+        """The model config for open_clip."""
+        return {
+            "embed_dim": self.vision_config.hidden_size,
+            "init_logit_bias": -10,
+            "custom_text": True,
+            "vision_cfg": self.vision_config.for_open_clip(),
+            "text_cfg": self.text_config.for_open_clip(),
+        }
+
+    def processor(self) -> dict[str, Any]:
+        """The defaults of its image processor."""
+        square = dict.fromkeys(("height", "width"), self.vision_config.image_size)
+        return {"size": square, "do_center_crop": False, "image_mean": (0.5,) * 3, "image_std": (0.5,) * 3}
+
+
+class Tokenizer:
+    """Gives the tokens of transformers' SiglipTokenizer, and is called like those of open_clip.
+
+    A text has no start token, and end tokens fill its context.
+    """
+
+    def __init__(self, vocabulary: Path, context_length: int) -> None:
+        from sentencepiece import SentencePieceProcessor  # noqa: PLC0415
+
+        self._pieces = SentencePieceProcessor(model_proto=vocabulary.read_bytes())
+        self.context_length = context_length
+        self.eot_token_id: int = self._pieces.eos_id()
+
+    def __call__(self, texts: Sequence[str], context_length: int | None = None) -> torch.Tensor:
+        """N texts -> int64 (N, context length)."""
+        length = context_length or self.context_length
+        rows = [self._encode(text)[: length - 1] for text in texts]
+        return torch.tensor([row + [self.eot_token_id] * (length - len(row)) for row in rows])
+
+    def _encode(self, text: str) -> list[int]:
+        words = text.lower().translate(NO_PUNCTUATION).split()
+        return list(self._pieces.encode(" ".join(words)))
