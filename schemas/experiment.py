@@ -5,7 +5,7 @@
 
 import operator
 from pathlib import Path
-from typing import Annotated, Literal, Self
+from typing import Annotated, Literal, Self, TypeVar
 
 from pydantic import (
     BeforeValidator,
@@ -18,16 +18,18 @@ from pydantic import (
 )
 
 from quorate.schemas.base import Choice, Frozen, Label, TypedName
-from quorate.schemas.earlier_defaults import Release, as_stored, with_earlier_defaults
+from quorate.schemas.earlier_defaults import Release, as_stored
 from quorate.schemas.names import alike, difference
 from quorate.schemas.objective import StoredObjective
 from quorate.schemas.privacy import Enrolment, Privacy, SecureAggregation
+from quorate.schemas.splits import EarlierRun, SplitRecord
 from quorate.schemas.staleness import Sqrt, Staleness
 
 Probability = Annotated[float, Field(ge=0, lt=1)]
 Seconds = Annotated[float, Field(ge=0, le=31_536_000)]
 """At most a year, so that sums and products stay finite."""
 MAX_CLIENTS_PER_TASK = 1000
+Section = TypeVar("Section", bound=Frozen)
 
 
 class Data(Frozen):
@@ -64,7 +66,7 @@ class Model(Frozen):
     @model_validator(mode="after")
     def _check_classes(self) -> Self:
         if self.classes is not None:
-            if len(set(self.classes)) < max(2, len(self.classes)):
+            if len(set(self.classes)) < max(1, len(self.classes)):
                 raise ValueError("name at least two classes, each once")
             if clash := alike(self.classes):
                 raise ValueError("classes {!r} and {!r} differ in {} only".format(*clash, difference(*clash)))
@@ -127,7 +129,8 @@ class Rounds(Frozen):
 class Evaluate(Frozen):
     """every: evaluate each n-th version; 0: none before the last one. final: evaluate the last version.
 
-    per_class: owners also report how many test images of each class are taken for which class.
+    per_class: owners also report how many test images of each class are taken for which class. With `privacy`
+    the default is false.
     patience: stop after so many evaluations in a row without a better validation score; null never stops early.
     score: what picks the best version and the thresholds. With another one than `accuracy`, all classes count the same
     for `alone` and `personal`. thresholds: choose on the validation images above which probability an image gets each
@@ -187,7 +190,8 @@ class Experiment(Frozen):
     data: the images of simulated clients, all of which the pool runs. sites: the names of the sites that take part.
     objective: what an image has: one class (`single_label`), any number of them (`multi_label`), or `captions`.
     start_from: an earlier result whose model becomes version 0: the name or folder of a run, an adapter file, or the
-    folder of an export. `model.classes: null` then stands for its classes.
+    folder of an export. Images keep their parts. Without `model.prompts` it has the earlier prompts, and
+    `model.classes: null` stands for the earlier classes and then the new ones of the data.
     public: a data set of public images, for methods that need one; only workers of the pool read it.
     model: the frozen CLIP and its texts. method: what the clients train, and how the server merges it.
     rounds: when a round closes. selector: whom to ask. aggregator: how many updates become one step.
@@ -229,26 +233,31 @@ class Experiment(Frozen):
         return cls.model_validate(as_stored(values))
 
     def continuing(self, stored: "Experiment") -> Self:
-        """This experiment with the defaults of a stored one, unless it names its own."""
-        if self.defaults == stored.defaults or "defaults" in self.model_fields_set:
-            return self
-        given = {key: getattr(self, key) for key in self.model_fields_set}
-        return self.model_validate(given | {"defaults": stored.defaults})
+        """This experiment as it continues a stored one, which decides the unset keys whose defaults have changed."""
+        model, evaluate = self.model, self.evaluate
+        if self.start_from:
+            model = with_default(model, "prompts", stored.model.prompts)
+            model = model.model_copy(update={"classes": model.classes or stored.model.classes})
+        if self.privacy:
+            evaluate = with_default(evaluate, "per_class", stored.evaluate.per_class)
+        continued = with_default(self, "defaults", stored.defaults)
+        return continued.model_copy(update={"model": model, "evaluate": evaluate})
 
     @property
     def is_protected(self) -> bool:
         """Whether the run has differential privacy or secure aggregation."""
         return bool(self.privacy or self.secure_aggregation)
 
-    @model_validator(mode="before")
-    @classmethod
-    def _apply_earlier_defaults(cls, value: object) -> object:
-        return with_earlier_defaults(value) if isinstance(value, dict) else value
-
     @field_validator("secure_aggregation", mode="before")
     @classmethod
     def _accept_switch(cls, value: object) -> object:
         return {} if value is True else None if value is False else value
+
+    @model_validator(mode="after")
+    def _check_single_class(self) -> Self:
+        if len(self.model.classes or ()) == 1 and self.objective != "multi_label":
+            raise ValueError("model: name at least two classes, each once")
+        return self
 
     @model_validator(mode="after")
     def _check_data_source(self) -> Self:
@@ -267,6 +276,15 @@ class Experiment(Frozen):
         return self
 
 
+def with_default(section: Section, key: str, value: object) -> Section:
+    """The section with this value, unless it sets the key itself. The key still counts as unset."""
+    if key in section.model_fields_set:
+        return section
+    changed = section.model_copy(update={key: value})
+    changed.model_fields_set.discard(key)
+    return changed
+
+
 StoredExperiment = Annotated[Experiment, BeforeValidator(as_stored)]
 """An experiment in stored JSON or in a message, which an earlier release may have written."""
 
@@ -275,22 +293,27 @@ class Setting(Frozen):
     """The experiment as workers get it, with the classes and the backbone's fingerprint that the run has agreed on.
 
     Both are null in a `describe` task, which asks for them.
+    split: the part of each image, in a simulation. earlier: the run that this one starts from.
     """
 
     experiment: StoredExperiment
     classes: tuple[str, ...] | None = None
     fingerprint: str | None = None
+    split: SplitRecord | None = Field(default=None, exclude_if=lambda split: split is None)
+    earlier: EarlierRun | None = Field(default=None, exclude_if=lambda earlier: earlier is None)
 
 
 class SiteData(Frozen):
     """The contents of a site.yaml, which never leave the site.
 
     data: the images. Without a partition the site is one client with the name of the site; with a partition its clients
-    are `<site>.<client>`. private: the folder for private state. keep_days: when a run begins, the private state
-    of runs unused for this many days is deleted; null keeps all. plugins: the `package.module:Class` names that
-    tasks may load here besides the built-in plugins. key_holder: the lines that `quorate key-holder enrol` prints; the
-    site then sends only updates that are masked for this key holder.
+    are `<site>.<client>`. private: the folder for private state and for the records of splits.
+    keep_days: when a run begins, the private state of runs unused for this many days is deleted; null keeps all.
+    plugins: the `package.module:Class` names that tasks may load here besides the built-in plugins.
+    key_holder: the lines that `quorate key-holder enrol` prints; the site then sends only updates that are masked
+    for this key holder.
     endpoints: the URLs of black-box models to which an experiment may send the images of this site.
+    share_domains: tell runs the names of the domains, which may be those of folders.
     """
 
     data: Data
@@ -299,3 +322,4 @@ class SiteData(Frozen):
     plugins: tuple[str, ...] = ()
     endpoints: tuple[str, ...] = Field(default=(), exclude_if=lambda urls: not urls)
     key_holder: Enrolment | None = Field(default=None, exclude_if=lambda enrolment: enrolment is None)
+    share_domains: bool = Field(default=False, exclude_if=operator.not_)

@@ -14,7 +14,7 @@ from quorate.orchestrator.experiment.plugin_list import FAMILIES
 from quorate.orchestrator.experiment.privacy_rules import privacy_conflicts
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import ConfigError, PluginError
-from quorate.schemas.experiment import MAX_CLIENTS_PER_TASK, Data, Experiment, Simulate
+from quorate.schemas.experiment import MAX_CLIENTS_PER_TASK, Data, Experiment, Simulate, with_default
 from quorate.schemas.input_parsing import Location
 from quorate.schemas.validation_errors import parse, shorten
 from quorate.workers import plugins
@@ -57,7 +57,7 @@ def parse_experiment(document: Document, folder: Path) -> Experiment:
         return plugins.absolute_paths(plugin, params, folder)
 
     start = Path.cwd() if "start_from" in changed else folder
-    experiment = _with_start(with_params(experiment, parsed), start)
+    experiment = _with_private_counts(_with_start(with_params(experiment, parsed), start))
     return _with_shared_tasks(_following_plugins(experiment, changed))
 
 
@@ -95,16 +95,23 @@ def plan(experiment: Experiment) -> Plan:
 
 
 def _with_start(experiment: Experiment, folder: Path) -> Experiment:
-    """The experiment with the file of the adapter that it starts from, and with that adapter's classes if it has none.
+    """The experiment with the file of the adapter that it starts from, and with that adapter's prompts if it has none.
 
     Raises ConfigError.
     """
     if experiment.start_from is None:
         return experiment
     file, model = starting_model.find(experiment.start_from, folder), experiment.model
-    if model.classes is None:
-        model = model.model_copy(update={"classes": starting_model.read(file).facts.classes or None})
+    if experiment.defaults != "0.3":
+        model = with_default(model, "prompts", starting_model.read(file).facts.prompts)
     return experiment.model_copy(update={"start_from": str(file), "model": model})
+
+
+def _with_private_counts(experiment: Experiment) -> Experiment:
+    """The experiment without counts by class if it has a privacy budget, unless it asks for them or needs them."""
+    if not experiment.privacy or experiment.defaults == "0.3" or experiment.evaluate.counts_validation:
+        return experiment
+    return experiment.model_copy(update={"evaluate": with_default(experiment.evaluate, "per_class", False)})
 
 
 def _following_plugins(experiment: Experiment, changed: list[str]) -> Experiment:
@@ -113,7 +120,7 @@ def _following_plugins(experiment: Experiment, changed: list[str]) -> Experiment
     aggregator = _loaded("aggregator", experiment.aggregator, Aggregator)
     lossless = plugins.load(FAMILIES["codec"], experiment.codec).lossless
     is_chosen = partial(_is_chosen, experiment, changed)
-    rounds = fitting_rounds(experiment.rounds, traits, aggregator, is_chosen)
+    rounds = fitting_rounds(experiment, traits, aggregator, is_chosen)
     codec = fitting_codec(experiment, traits, is_chosen, lossless=lossless)
     return experiment.model_copy(update={"rounds": rounds, "codec": codec})
 
