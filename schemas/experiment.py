@@ -4,6 +4,7 @@
 """
 
 import operator
+import re
 from pathlib import Path
 from typing import Annotated, Literal, Self, TypeVar
 
@@ -29,6 +30,8 @@ Probability = Annotated[float, Field(ge=0, lt=1)]
 Seconds = Annotated[float, Field(ge=0, le=31_536_000)]
 """At most a year, so that sums and products stay finite."""
 MAX_CLIENTS_PER_TASK = 1000
+HUB_NAME = r"\w[\w.-]*/[a-zA-Z][\w.-]*(@\S+)?"
+"""OWNER/MODEL or OWNER/MODEL@REVISION, but not OpenAI's spelling `ViT-B/32`."""
 Section = TypeVar("Section", bound=Frozen)
 
 
@@ -50,7 +53,8 @@ class Data(Frozen):
 class Model(Frozen):
     """The frozen CLIP, its prompts, and the classes.
 
-    backbone: the frozen CLIP. prompts: texts with `{}` for the class name; their features are averaged.
+    backbone: the frozen CLIP: a plugin, or the name of a model on the Hugging Face hub.
+    prompts: texts with `{}` for the class name; their features are averaged.
     classes: null stands for the classes of all clients, sorted.
     """
 
@@ -62,6 +66,13 @@ class Model(Frozen):
     @classmethod
     def _accept_backbone_name(cls, value: object) -> object:
         return {"backbone": {"name": value}} if isinstance(value, str) else value
+
+    @field_validator("backbone")
+    @classmethod
+    def _accept_hub_name(cls, backbone: Choice) -> Choice:
+        if re.fullmatch(HUB_NAME, backbone.name):
+            return Choice(name="open_clip", params={**backbone.params, "repo": backbone.name})
+        return backbone
 
     @model_validator(mode="after")
     def _check_classes(self) -> Self:

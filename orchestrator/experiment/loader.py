@@ -181,8 +181,9 @@ def with_params(experiment: Experiment, change: Callable[[type[Any], Choice, Loc
         for family in ("method", "selector", "aggregator", "codec")
     }
     changes["transforms"] = tuple(changed("transform", c, "transforms", i) for i, c in enumerate(experiment.transforms))
-    backbone = changed("backbone", experiment.model.backbone, "model", "backbone")
-    changes["model"] = experiment.model.model_copy(update={"backbone": backbone})
+    if "backbone" in experiment.model.model_fields_set:  # an unset one stays unset, for `Plan.warnings`
+        backbone = changed("backbone", experiment.model.backbone, "model", "backbone")
+        changes["model"] = experiment.model.model_copy(update={"backbone": backbone})
     if (data := experiment.data) is not None:
         params = changed("dataset", _dataset(data), "data").params
         partition = data.partition and changed("partition", data.partition, "data", "partition")
@@ -201,4 +202,4 @@ def _class(package: str, choice: Choice) -> type[Any]:
     except PluginError as e:
         if package != FAMILIES["backbone"] or not e.hint.startswith("there are"):
             raise
-        raise PluginError(e.message, hint=f"{e.hint}; a CLIP of open_clip is {REAL_CLIP}") from None
+        raise PluginError(e.message, hint=f"{e.hint}; a published CLIP is {REAL_CLIP}") from None
