@@ -1,14 +1,18 @@
 """The metadata of an adapter file (`adapter.safetensors`). Each field is stored as JSON under its name."""
 
+import operator
 from typing import Self
 
 from pydantic import Field, NonNegativeInt, model_validator
 
 from quorate.schemas.base import Choice, Frozen, Name, Sha256, Shown
+from quorate.schemas.class_scores import Share
 from quorate.schemas.objective import StoredObjective
 
 PRIVATE = "private."
 """Prefix of the tensors that are a client's private state."""
+PERSONAL = "personal:"
+"""Prefix of the tensors of `evaluate.personal`."""
 
 
 class AdapterFacts(Frozen):
@@ -18,6 +22,7 @@ class AdapterFacts(Frozen):
     the run, because some methods derive fixed tensors from it. group: the group of the model, if the run has several; a
     file with all of them names its tensors `<group>/<name>`, and has the group of each client in `groups`. client: the
     client of a personal model, whose private state has the prefix PRIVATE. sha256: of the tensors.
+    thresholds: for each class, the probability above which an image gets it as a label; without them one half.
     """
 
     method: Choice
@@ -33,9 +38,12 @@ class AdapterFacts(Frozen):
     seed: NonNegativeInt = 0
     version: NonNegativeInt
     sha256: Sha256
+    thresholds: tuple[Share, ...] = Field(default=(), exclude_if=operator.not_)
 
     @model_validator(mode="after")
     def _check_classes(self) -> Self:
         if bool(self.classes) == (self.objective == "captions"):
             raise ValueError("an adapter has classes, unless it was trained on captions")
+        if self.thresholds and len(self.thresholds) != len(self.classes):
+            raise ValueError("an adapter has a threshold for each class, or none")
         return self

@@ -6,11 +6,12 @@ A confusion matrix is a list of its cells that are not 0, because with hundreds 
 import operator
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping, Sequence
-from typing import Annotated, Self
+from typing import Annotated, Any, Self
 
 from pydantic import Field, NonNegativeInt, PositiveInt, model_validator
 
 from quorate.schemas.base import Frozen, Label
+from quorate.schemas.histograms import Histogram, probability
 
 ClassNumber = Annotated[int, Field(ge=0, lt=2**20)]
 Cell = tuple[ClassNumber, ClassNumber, PositiveInt]
@@ -45,6 +46,7 @@ class Predictions(Frozen):
     auc: of a class, the probability that an image of it gets a higher probability for it than another image of the same
     owner does (the area under the one-vs-rest ROC curve). Classes without such a pair of images have none.
     Several labels and captions have no cells, but the number of `images`, and `labels` or `retrieval`.
+    histograms: by class. In a task with several clients, the first has those of all, and the others have none.
     """
 
     cells: Annotated[tuple[Cell, ...], Field(max_length=2**20)] = ()
@@ -52,6 +54,7 @@ class Predictions(Frozen):
     images: ImageCount = Field(default=0, exclude_if=operator.not_)
     labels: dict[ClassNumber, LabelCounts] = Field(default={}, exclude_if=operator.not_)
     retrieval: Retrieval | None = Field(default=None, exclude_if=operator.not_)
+    histograms: dict[ClassNumber, Histogram] = Field(default={}, exclude_if=operator.not_)
 
     @property
     def total(self) -> int:
@@ -63,6 +66,14 @@ class Predictions(Frozen):
         if not all(c.images + c.taken - self.images <= c.right <= min(c.images, c.taken) for c in self.labels.values()):
             raise ValueError("the counts of a label contradict each other")
         return self
+
+
+class Threshold(Frozen):
+    """When an image gets a label, as chosen on the validation images, and what that gives on the test images."""
+
+    probability: Share = Field(description="an image gets the label if its probability is above this, 0 to 1")
+    recall: Share | None = Field(default=None, description="0 to 1")
+    precision: Share | None = Field(default=None, description="0 to 1")
 
 
 class ClassScores(Frozen):
@@ -78,14 +89,14 @@ class ClassScores(Frozen):
         default=None, description="share of the images taken for the class that are of it, 0 to 1"
     )
     f1: Share | None = Field(default=None, description="harmonic mean of precision and recall, 0 to 1")
-    auc: Share | None = Field(
+    auc: Share | None = Field(default=None, description="area under the one-vs-rest ROC curve, 0 to 1")
+    auc_error: OptionalShare = Field(
         default=None,
-        description="area under the one-vs-rest ROC curve, 0 to 1. Images of the same client are compared. The mean "
-        "over clients is weighted by their pairs of images",
+        description="the most by which `auc` can be off, 0 to 1. Without it, a worker before 0.4 took part: `auc` and "
+        "`average_precision` then compare images of the same client only",
     )
-    average_precision: OptionalShare = Field(
-        default=None, description="with several labels: the mean over clients, by their images of the class, 0 to 1"
-    )
+    average_precision: OptionalShare = Field(default=None, description="with several labels, 0 to 1")
+    threshold: Threshold | None = Field(default=None, exclude_if=operator.not_, description="see `evaluate.thresholds`")
 
 
 class Scores(Frozen):
@@ -95,6 +106,7 @@ class Scores(Frozen):
     precision: Share | None = None
     f1: Share | None = Field(default=None, description="macro F1")
     auc: Share | None = None
+    auc_error: OptionalShare = None
     average_precision: OptionalShare = Field(default=None, description="with several labels: mAP")
     retrieval: Retrieval | None = Field(
         default=None, exclude_if=operator.not_, description="with captions: the mean over clients"
@@ -114,18 +126,22 @@ def class_scores(
     names: Sequence[str], predictions: Sequence[Predictions], zero_shot: Sequence[Predictions] = ()
 ) -> tuple[ClassScores, ...]:
     """The scores of each class, in the order of their names; none without predictions."""
-    if not predictions:
-        return ()
-    aucs, precisions = _aucs(predictions), _average_precisions(predictions)
+    return _by_number(dict(enumerate(names)), predictions, zero_shot) if predictions else ()
+
+
+def _by_number(
+    names: Mapping[int, str], predictions: Sequence[Predictions], zero_shot: Sequence[Predictions] = ()
+) -> tuple[ClassScores, ...]:
+    rankings = _rankings(predictions)
     images, taken, right = _totals(predictions)
     before = _totals(zero_shot)
     return tuple(
         ClassScores(
             name=name, images=images[c], zero_shot=_ratio(before[2][c], before[0][c]),
             recall=_ratio(right[c], images[c]), precision=_ratio(right[c], taken[c]),
-            f1=_ratio(2 * right[c], images[c] + taken[c]), auc=aucs.get(c), average_precision=precisions.get(c),
+            f1=_ratio(2 * right[c], images[c] + taken[c]), **rankings.get(c, {}),
         )
-        for c, name in enumerate(names)
+        for c, name in names.items()
     )  # fmt: skip
 
 
@@ -134,13 +150,30 @@ def macro(classes: Iterable[ClassScores]) -> Scores:
     tested = [c for c in classes if c.images]
     if not tested:
         return Scores()
-    aucs = [c.auc for c in tested if c.auc is not None]
-    recall, precision, f1 = (sum(getattr(c, name) or 0.0 for c in tested) for name in ("recall", "precision", "f1"))
-    count, precisions = len(tested), [c.average_precision for c in tested if c.average_precision is not None]
-    return Scores(
-        recall=recall / count, precision=precision / count, f1=f1 / count, auc=sum(aucs) / len(aucs) if aucs else None,
-        average_precision=sum(precisions) / len(precisions) if precisions else None,
-    )  # fmt: skip
+    means = {name: sum(getattr(c, name) or 0.0 for c in tested) / len(tested) for name in ("recall", "precision", "f1")}
+    for name in ("auc", "auc_error", "average_precision"):
+        if known := [value for c in tested if (value := getattr(c, name)) is not None]:
+            means[name] = sum(known) / len(known)
+    return Scores.model_validate(means)
+
+
+def named_score(score: str, predictions: Sequence[Predictions]) -> float | None:
+    """A value of `evaluate.score` other than `accuracy`, over the images of all these owners together."""
+    scores = macro(_by_number({c: str(c) for c in _totals(predictions)[0]}, predictions))
+    return {"balanced_accuracy": scores.recall, "f1": scores.f1, "auc": scores.auc}[score]
+
+
+def thresholds(
+    score: str, classes: int, validation: Sequence[Predictions], test: Sequence[Predictions]
+) -> list[Threshold]:
+    """The threshold of each class. It stays at one half if the validation images cannot tell a better one."""
+    to_choose, to_test, found = _pooled(validation), _pooled(test), []
+    for c in range(classes):
+        edge, tested = to_choose.get(c, Histogram()).best_edge(score, classes), to_test.get(c, Histogram())
+        right, wrong = tested.above(edge)
+        recall, precision = _ratio(right, tested.above()[0]), _ratio(right, right + wrong)
+        found.append(Threshold(probability=probability(edge, classes), recall=recall, precision=precision))
+    return found
 
 
 def mean_scores(names: Sequence[str], predictions: Sequence[Predictions]) -> Scores:
@@ -184,6 +217,31 @@ def _totals(predictions: Iterable[Predictions]) -> tuple[Counter[int], Counter[i
 
 def _ratio(part: int, whole: int) -> float | None:
     return part / whole if whole else None
+
+
+def _pooled(predictions: Sequence[Predictions]) -> dict[int, Histogram]:
+    """The histogram of each class over all owners; none unless they count exactly the images of these owners."""
+    parts = defaultdict[int, list[Histogram]](list)
+    for one in predictions:
+        for c, histogram in one.histograms.items():
+            parts[c].append(histogram)
+    pooled = {c: Histogram.total(histograms) for c, histograms in parts.items()}
+    images, total = _totals(predictions)[0], sum(one.total for one in predictions)
+    return pooled if all(h.above() == (images[c], total - images[c]) for c, h in pooled.items()) else {}
+
+
+def _rankings(predictions: Sequence[Predictions]) -> dict[int, dict[str, Any]]:
+    """By class, the fields of ClassScores that rank images. They come from the histograms where there are some."""
+    aucs, precisions = _aucs(predictions), _average_precisions(predictions)
+    found = {c: {"auc": aucs.get(c), "average_precision": precisions.get(c)} for c in {*aucs, *precisions}}
+    for c, histogram in _pooled(predictions).items():
+        auc, error = histogram.auc() or (None, None)
+        if len(predictions) > 1:
+            precision = histogram.average_precision() if c in precisions else None
+            found[c] = {"auc": auc, "auc_error": error, "average_precision": precision}
+        elif c in aucs:  # a single owner has ranked all images itself, and rounded to four digits
+            found[c]["auc_error"] = 5e-5
+    return found
 
 
 def _aucs(predictions: Iterable[Predictions]) -> Mapping[int, float]:

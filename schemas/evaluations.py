@@ -2,7 +2,9 @@
 
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass
+from typing import Any, TypeVar
 
+from quorate.schemas.benefit import Baselines, Benefit, gains
 from quorate.schemas.class_scores import (
     Cell,
     ClassScores,
@@ -11,9 +13,13 @@ from quorate.schemas.class_scores import (
     add_up,
     class_scores,
     mean_scores,
+    named_score,
+    thresholds,
 )
 from quorate.schemas.report import Accuracies, HeldOut
 from quorate.schemas.run_records import Event
+
+T = TypeVar("T")
 
 
 def mean(values: Collection[float]) -> float | None:
@@ -39,6 +45,7 @@ class Evaluations:
     tails, zero_shot_tail: accuracy on the test images of each client's rare classes, and their number.
     validations: accuracies on the validation images, by version and client.
     classes: their names. predictions, zero_shot_predictions: of each owner whose worker reports them.
+    facts: all that was reported, by version and owner. spec: the keys of `evaluate` in the experiment.
     """
 
     def __init__(self, events: Iterable[Event] = ()) -> None:
@@ -54,6 +61,8 @@ class Evaluations:
         self.classes: tuple[str, ...] = ()
         self.predictions: dict[int, dict[str, Predictions]] = {}
         self.zero_shot_predictions: dict[str, Predictions] = {}
+        self.facts: dict[int, dict[str, Mapping[str, Any]]] = {}
+        self.spec: Mapping[str, Any] = {}
         self.last_complete = -1
         for event in events:
             self.add(event)
@@ -61,6 +70,8 @@ class Evaluations:
     def add(self, event: Event) -> Evaluation | None:
         """Add an event. Returns the evaluation that it completes, unless a later version has a complete one."""
         facts, owner = event.facts, str(event.client)
+        if event.event == "started":
+            self.spec = facts.get("experiment", {}).get("evaluate", {})
         if event.event in ("described", "joined"):
             self.clients |= facts["clients"]
             self.held_out |= set(facts["held_out"])
@@ -70,6 +81,8 @@ class Evaluations:
             return None
         # A missing evaluation is recorded when the loop gives up on it. By then the run may have newer versions.
         version = event.version if event.event == "evaluated" else int(facts.get("base", event.version))
+        if event.event == "evaluated":
+            self.facts.setdefault(version, {})[owner] = facts
         accuracies = self.accuracies.setdefault(version, {})
         accuracies[owner] = facts.get("accuracy", accuracies.get(owner))
         validations = self.validations.setdefault(version, {})
@@ -97,6 +110,7 @@ class Evaluations:
         """Delete the accuracies of older versions, to save memory while a long run is monitored."""
         self.accuracies = {v: accuracies for v, accuracies in self.accuracies.items() if v >= version}
         self.validations = {v: accuracies for v, accuracies in self.validations.items() if v >= version}
+        self.facts = {v: facts for v, facts in self.facts.items() if v >= version}
         self.tails = {v: tails for v, tails in self.tails.items() if v >= version}
         self.predictions = {v: predictions for v, predictions in self.predictions.items() if v >= version}
 
@@ -123,13 +137,47 @@ class Evaluations:
         """The mean accuracy of the clients on their validation images."""
         return mean(self.validations.get(version, {}).values())
 
+    @property
+    def score(self) -> str:
+        """What picks the best version."""
+        return str(self.spec.get("score", "accuracy"))
+
+    def validation_score(self, version: int) -> float | None:
+        """That score on the validation images."""
+        if self.score == "accuracy":
+            return self.validation(version)
+        return named_score(self.score, self._predictions(version, "validation_predictions"))
+
+    def benefit(self, version: int) -> Benefit | None:
+        """The federation against each owner alone; None if nobody has compared them at this version."""
+        owners = {owner: Baselines.model_validate(b) for owner, b in self.reported(version, "baselines").items()}
+        if not owners:
+            return None
+        overall, clients = gains(owners, self.examples)
+        personal = class_scores(self.classes, self._predictions(version, "personal_predictions"))
+        missed = tuple(c.name for c in personal if c.images and not c.recall)
+        return Benefit(balanced=self.score != "accuracy", mean=overall, clients=clients, never_found=missed)
+
+    def reported(self, version: int, fact: str) -> dict[str, Any]:
+        """A fact of each training client that has reported it."""
+        owners = self.facts.get(version, {})
+        return {owner: facts[fact] for owner, facts in owners.items() if owner in self.clients and fact in facts}
+
+    def _predictions(self, version: int, fact: str) -> list[Predictions]:
+        return [Predictions.model_validate(p) for p in self.reported(version, fact).values()]
+
     def class_scores(self, version: int) -> tuple[ClassScores, ...]:
         """The scores of each class over the test images of all training clients; none where they are unknown."""
-        return class_scores(self.classes, self._of_clients(version), self._zero_shot())
+        classes = class_scores(self.classes, self._of_clients(version), self._zero_shot(version))
+        if not self.spec.get("thresholds"):
+            return classes
+        validation = self._predictions(version, "validation_predictions")
+        chosen = thresholds(self.score, len(classes), validation, self._of_clients(version))
+        return tuple(c.model_copy(update={"threshold": t}) for c, t in zip(classes, chosen, strict=True))
 
-    def zero_shot_scores(self) -> Scores:
-        """The means of the class scores of the frozen backbone."""
-        return mean_scores(self.classes, self._zero_shot())
+    def zero_shot_scores(self, version: int = 0) -> Scores:
+        """The means of the class scores of the frozen backbone, for the clients that have evaluated a version."""
+        return mean_scores(self.classes, self._zero_shot(version))
 
     def scores(self, version: int) -> Scores:
         """The means of the class scores."""
@@ -139,8 +187,9 @@ class Evaluations:
         """The confusion matrix over the test images of all training clients."""
         return add_up(self._of_clients(version))
 
-    def _zero_shot(self) -> list[Predictions]:
-        return [p for owner, p in self.zero_shot_predictions.items() if owner in self.clients]
+    def _zero_shot(self, version: int) -> list[Predictions]:
+        clients = [owner for owner in self.predictions.get(version, {}) if owner in self.clients]
+        return list(_of_all(self.zero_shot_predictions, clients).values())
 
     def _of_clients(self, version: int) -> list[Predictions]:
         return [p for owner, p in self.predictions.get(version, {}).items() if owner in self.clients]
@@ -158,8 +207,13 @@ class Evaluations:
             mean=mean(evaluation.clients.values()),
             worst=min(evaluation.clients.values(), default=None),
             tail=_pooled(self.tails.get(version, {})),
-            zero_shot_tail=_pooled(self.zero_shot_tail),
+            zero_shot_tail=_pooled(_of_all(self.zero_shot_tail, self.tails.get(version) or self.zero_shot_tail)),
         )
+
+
+def _of_all(values: Mapping[str, T], owners: Collection[str]) -> dict[str, T]:
+    """The values of exactly these owners, or none: before and after must be about the same images."""
+    return {owner: values[owner] for owner in owners} if all(owner in values for owner in owners) else {}
 
 
 def _pooled(tails: Mapping[str, tuple[float, float]]) -> float | None:

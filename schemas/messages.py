@@ -10,8 +10,10 @@ from typing import Annotated, Any, Literal
 from pydantic import BaseModel, Field, SecretStr, StringConstraints, ValidationError, field_serializer
 
 from quorate.schemas.base import WIRE, Frozen, Label, Name, Sha256, Shown, Wire
+from quorate.schemas.benefit import Baselines
 from quorate.schemas.class_scores import Predictions
 from quorate.schemas.privacy import Protection
+from quorate.schemas.splits import SplitChanges, SplitRecord
 
 Kind = Literal["describe", "init", "train", "evaluate", "merge"]
 STARTING = ("describe", "init")
@@ -23,7 +25,7 @@ OVERDUE = "did not finish within the deadline"
 VISITORS = "visitors"
 """The group of held-out owners, if the method has a model for them."""
 REVISION = "+2"
-"""Follows the version that a loop tells its workers. A loop that says only 0.3.0 knows no predictions."""
+"""Follows the version of those loops of 0.3.0 that know predictions. They know neither histograms nor baselines."""
 
 TaskId = Annotated[str, StringConstraints(pattern=r"^[a-zA-Z0-9][a-zA-Z0-9_.-]{0,199}$")]
 """The id of a task, the same in all attempts. It is safe in a Celery id, an object key and a file name."""
@@ -175,6 +177,9 @@ class ClientResult(Frozen):
     payload_bytes: the size of the update blob. encodes: images passed through the backbone. failed: why this client has
     no result, although others in the task may have one. unreadable: its data caused the failure. predictions,
     zero_shot_predictions: of the evaluated model and of the frozen backbone, for the client's test images.
+    validation_predictions: for the validation images of all clients of the task; only the first client has them.
+    baselines: at the end of a run. With `evaluate.personal` it comes with `personal_predictions`, and `private` is the
+    personal model.
     """
 
     client: Name
@@ -188,6 +193,9 @@ class ClientResult(Frozen):
     unreadable: bool = Field(default=False, exclude_if=operator.not_)
     predictions: Predictions | None = Field(default=None, exclude_if=operator.not_)
     zero_shot_predictions: Predictions | None = Field(default=None, exclude_if=operator.not_)
+    validation_predictions: Predictions | None = Field(default=None, exclude_if=operator.not_)
+    personal_predictions: Predictions | None = Field(default=None, exclude_if=operator.not_)
+    baselines: Baselines | None = Field(default=None, exclude_if=operator.not_)
 
 
 class Manifest(Frozen):
@@ -227,12 +235,15 @@ class TaskFailure(Frozen):
 def to_loop(message: Manifest | TaskFailure, sender: str | None = None) -> str:
     """The message as JSON without defaults, and without fields that the loop does not know yet, which it would refuse.
 
-    sender: the loop's version and REVISION; None: this version; empty: one before 0.2, which does not say.
+    sender: the loop's version; None: this version; empty: one before 0.2, which does not say.
     """
     new: dict[str, Any] = {}
     is_before_0_3 = sender == "" or (sender or "").startswith("0.2.")
     if is_before_0_3 or sender == "0.3.0":
-        new["results"] = {"__all__": {"predictions", "zero_shot_predictions"}}
+        new["results"] = {"__all__": {"predictions", "zero_shot_predictions", "baselines"}}
+    elif sender == f"0.3.0{REVISION}":
+        unknown = {"predictions": {"histograms"}, "zero_shot_predictions": {"histograms"}, "baselines": True}
+        new["results"] = {"__all__": unknown}
     if is_before_0_3:
         new["device"] = True
     if sender == "":
@@ -254,6 +265,7 @@ class Description(Frozen):
 
     clients: those that train. held_out: owners that are only evaluated. domains: those of each owner. skipped: files
     left out because they cannot be read. fingerprint: of the backbone.
+    split: of the pool only; the run moves it into its setting. split_changes: since the run that this one starts from.
     """
 
     site: Name | None = None
@@ -263,6 +275,8 @@ class Description(Frozen):
     skipped: Count = 0
     domains: dict[Name, tuple[Label, ...]] = {}
     fingerprint: Shown
+    split: SplitRecord | None = Field(default=None, exclude_if=lambda split: split is None)
+    split_changes: SplitChanges | None = Field(default=None, exclude_if=lambda changes: changes is None)
 
 
 class Rejected(Frozen):

@@ -1,11 +1,14 @@
 """The result of a run (report.json). The description of each number gives its unit."""
 
 import operator
+from collections.abc import Callable
+from statistics import fmean
 from typing import Literal
 
 from pydantic import Field, NonNegativeInt
 
 from quorate.schemas.base import Frozen, Name, Sha256
+from quorate.schemas.benefit import Benefit
 from quorate.schemas.class_scores import Cell, ClassScores, Scores
 from quorate.schemas.objective import StoredObjective
 from quorate.schemas.privacy import PrivacySpent
@@ -37,12 +40,25 @@ class Accuracies(Frozen):
     )
     zero_shot_tail: Accuracy = Field(None, description="as `tail`, for the frozen backbone")
 
+    def change(self, summary: Callable[[list[float]], float] = fmean) -> tuple[Accuracy, Accuracy]:
+        """The mean (or `min`) for the frozen backbone and for the last version, over the clients that have both.
+
+        If no client has both, at most one of the two is known.
+        """
+        before, after = ({c: a for c, a in of.items() if a is not None} for of in (self.zero_shot, self.final))
+        if both := [client for client in after if client in before]:
+            return summary([before[c] for c in both]), summary([after[c] for c in both])
+        if after:
+            return None, summary(list(after.values()))
+        return summary(list(before.values())) if before else None, None
+
 
 class Best(Frozen):
-    """The evaluated version with the highest validation accuracy."""
+    """The evaluated version with the highest validation score."""
 
     version: NonNegativeInt
-    validation: float = Field(description="mean over the training clients on their validation splits, 0 to 1")
+    score: str = Field("accuracy", exclude_if=lambda score: score == "accuracy", description="`evaluate.score`")
+    validation: float = Field(description="that score on the validation splits of the training clients, 0 to 1")
     mean: Accuracy = Field(None, description="mean over the training clients on their test splits, 0 to 1")
 
 
@@ -57,6 +73,7 @@ class Report(Frozen):
     virtual_seconds: float | None = Field(None, description="virtual seconds; null for a run on the wall clock")
     objective: StoredObjective = Field("single_label", description="decides what accuracy means (docs/data.md)")
     accuracy: Accuracies
+    benefit: Benefit | None = Field(None, exclude_if=operator.not_, description="against each owner alone")
     scores: Scores = Field(Scores(), description="of the last version, on the test images of all training clients")
     classes: tuple[ClassScores, ...] = Field((), description="as `scores`, for each class; empty if they are unknown")
     confusion: tuple[Cell, ...] = Field(

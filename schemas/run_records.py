@@ -3,12 +3,14 @@
 A commit is the only checkpoint. It holds everything that a loop needs to continue from there.
 """
 
+import operator
 from collections.abc import Collection, Mapping
 from typing import Any, Literal
 
 from pydantic import Field, NonNegativeInt
 
 from quorate.schemas.base import WIRE, Frozen, Name, Wire
+from quorate.schemas.class_scores import Predictions, named_score
 from quorate.schemas.messages import ALL, BlobRef, Description, Kind, Manifest
 from quorate.schemas.names import assigned
 
@@ -117,13 +119,22 @@ class Candidate(Frozen):
     """An evaluated version, which may be the best one.
 
     models, assignment: as in its commit. sites: for each site that has answered (the pool is ""), the number of its
-    clients and the sum of their validation accuracies.
+    clients and the sum of their validation accuracies. score, predictions: with another `evaluate.score`, its name,
+    and the sites with their predictions for the validation images.
     """
 
     version: NonNegativeInt
     models: dict[str, BlobRef]
     assignment: dict[Name, str] = {}
     sites: dict[str, tuple[int, float]] = {}
+    score: str = Field(default="", exclude_if=operator.not_)
+    predictions: tuple[tuple[str, Predictions], ...] = Field(default=(), exclude_if=operator.not_)
+
+    def value(self, sites: Collection[str]) -> float:
+        """The score at these sites that decides which version is the best."""
+        if not self.score:
+            return self.accuracy(sites)
+        return round(named_score(self.score, [p for site, p in self.predictions if site in sites]) or 0.0, 6)
 
     def accuracy(self, sites: Collection[str]) -> float:
         """The mean over the clients of these sites. It is rounded, so that the order of answers cannot break a tie."""

@@ -12,7 +12,7 @@ from pydantic import ValidationError
 from torch import nn
 
 from quorate.schemas import experiment
-from quorate.schemas.adapter import PRIVATE, AdapterFacts
+from quorate.schemas.adapter import PERSONAL, PRIVATE, AdapterFacts
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import ConfigError, DataError, PluginError
 from quorate.schemas.experiment import Experiment, Model
@@ -25,6 +25,7 @@ from quorate.workers.data.lazy_images import LazyImages, in_batches
 from quorate.workers.device import CPU, within_memory
 from quorate.workers.method import Method
 from quorate.workers.objectives import log_odds
+from quorate.workers.personal_model import PersonalModel, fits
 from quorate.workers.plugins import load
 from quorate.workers.setting import Setting, agree
 from quorate.workers.tensors import Tensors
@@ -100,8 +101,9 @@ class Classifier:
         return replace(self, facts=facts, module=Probabilities(logits, cached=self.module.cached).eval())
 
     def labels(self, probabilities: Sequence[float]) -> list[str]:
-        """With several labels: those that an image with these probabilities gets, in the order of the classes."""
-        return [name for name, p in zip(self.facts.classes, probabilities, strict=True) if p > THRESHOLD]
+        """The classes whose probabilities are above their thresholds, in the order of the classes."""
+        thresholds = self.facts.thresholds or [THRESHOLD] * len(probabilities)
+        return [name for name, p, least in zip(self.facts.classes, probabilities, thresholds, strict=True) if p > least]
 
     def classify(self, paths: Sequence[Path]) -> Iterator[torch.Tensor | Unreadable]:
         """For each image file, in order, its probabilities float32 (K,), or why it cannot be read."""
@@ -178,9 +180,11 @@ def attached(adapter: Adapter, features: Features, allowed: Collection[str] | No
     method: Method = _loaded("quorate.workers.methods", facts.method, allowed)
     if method.traits.mixed:
         method = method.variant(facts.group or ALL, facts.client or "")
-    shared = {name: t for name, t in adapter.tensors.items() if not name.startswith(PRIVATE)}
-    private = {name.removeprefix(PRIVATE): t for name, t in adapter.tensors.items() if name not in shared}
-    if contradiction := _contradiction(facts, method, setting, shared, private):
+    shared = {name: t for name, t in adapter.tensors.items() if not name.startswith((PRIVATE, PERSONAL))}
+    private, personal = _below(PRIVATE, adapter.tensors), _below(PERSONAL, adapter.tensors)
+    if personal and not fits(personal, len(setting.texts), setting.dim if method.traits.cached else None):
+        raise ConfigError("the tensors of the personal model do not fit the classes and the backbone of the adapter")
+    if contradiction := _contradiction(adapter, method, setting, shared, private):
         raise ConfigError(f"the adapter does not belong to method {facts.method.name}: {contradiction}")
     try:
         module = method.personal(setting, facts.group or ALL, shared, private)
@@ -188,21 +192,28 @@ def attached(adapter: Adapter, features: Features, allowed: Collection[str] | No
     except Exception as e:  # whatever a method or torch raises here, these are not the method's tensors
         reason = " ".join(str(e).split())[:200]
         raise ConfigError(f"the tensors of the adapter do not fit method {facts.method.name}: {reason}") from e
+    if personal:
+        settled = PersonalModel(settled, personal)
     probabilities = Probabilities(settled, cached=method.traits.cached, objective=facts.objective)
     return Classifier(facts, features, probabilities.eval().requires_grad_(False))
 
 
-def _contradiction(facts: AdapterFacts, method: Method, setting: Setting, shared: Tensors, private: Tensors) -> str:
+def _below(prefix: str, tensors: Tensors) -> Tensors:
+    return {name.removeprefix(prefix): t for name, t in tensors.items() if name.startswith(prefix)}
+
+
+def _contradiction(adapter: Adapter, method: Method, setting: Setting, shared: Tensors, private: Tensors) -> str:
     """Why no run of the method could have made the adapter, or an empty string.
 
     Finds only what the method would silently ignore. Other contradictions fail when the tensors are loaded.
     """
+    facts = adapter.facts
     if facts.objective not in method.traits.objectives:
         return f"the method does not have the objective {facts.objective}"
     personal = type(method).personal is not Method.personal
     if private and not personal:
         return "the adapter is one client's, but the method has no personal models"
-    if bool(private) != (facts.client is not None):
+    if (len(shared) < len(adapter.tensors)) != (facts.client is not None):
         return "the adapter has either the name or the tensors of a client, but not both"
     if facts.group is not None and not method.traits.groups:
         return f"the adapter is for group {facts.group}, but the method has no groups"

@@ -9,7 +9,7 @@ from quorate.orchestrator.formatting import percent, plain
 MOST = 40
 """Rows that are shown."""
 
-SHARES = ("accuracy", "zero_shot", "worst", "held_out", "gain")
+SHARES = ("accuracy", "zero_shot", "worst", "held_out", "gain", "alone", "personal", "margin")
 """Columns that are percentages."""
 
 

@@ -14,14 +14,15 @@ from quorate.orchestrator.formatting import percent
 from quorate.orchestrator.reports import summary
 from quorate.orchestrator.reports.html.file import write_page
 from quorate.orchestrator.reports.run_catalog import saved_timeline
+from quorate.orchestrator.reports.verdict import verdicts
 from quorate.orchestrator.storage import run_folder
 from quorate.orchestrator.storage.journal import read_journal
 from quorate.schemas.class_scores import ClassScores
-from quorate.schemas.errors import DataError
+from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.evaluations import Evaluations, mean
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.report import Report
-from quorate.schemas.run_records import Event, LedgerEntry
+from quorate.schemas.run_records import LedgerEntry
 
 if TYPE_CHECKING:
     import numpy as np
@@ -36,9 +37,16 @@ if TYPE_CHECKING:
 Row = dict[str, Any]
 """A row of a table, by column."""
 
+COMPARED = ("alone", "personal", "gain", "margin")
+"""The columns of `Result.clients` that compare the federation with an owner alone."""
+
 
 class Result:
-    """The result of a run. Accuracies are shares, 0 to 1, or None where nobody has measured them."""
+    """The result of a run. Accuracies are shares, 0 to 1, or None where nobody has measured them.
+
+    It describes one version. If the run gets more versions, the scores stay, and so does a model that is in use.
+    Whatever would have to read the replaced files raises ConfigError.
+    """
 
     def __init__(
         self,
@@ -55,9 +63,13 @@ class Result:
         self.folder, self._site = folder.absolute(), site
         self._group, self._client, self._weights, self._plugins = group, client, weights, plugins
         self.is_best, self._adapter = best, run_folder.find_best(self.folder) if best else self.folder
+        self._report = run_folder.read_report(self.folder / run_folder.REPORT)
+        self._events = read_journal(self.folder)
 
     def __repr__(self) -> str:
-        change = f"accuracy {percent(self.zero_shot)} -> {percent(self.accuracy)}"
+        change = "accuracy " + " -> ".join(map(percent, self.details.accuracy.change()))
+        others = {"alone": self.alone, "personal": self.personal}
+        change += "".join(f", {name} {percent(value)}" for name, value in others.items() if value is not None)
         return f"<quorate.Result {self.name}: {self.details.status}, {change}>"
 
     def _repr_html_(self) -> str:
@@ -67,9 +79,11 @@ class Result:
         ]
         reason = f" ({self.details.reason})" if self.details.reason else ""
         head = f"{self.name}: {self.details.status}{reason}, version {self.details.version}. Accuracy "
+        compared = [name for name in COMPARED if any(row.get(name) is not None for row in self.clients)]
         parts = [
-            paragraph(f"{head}{percent(self.zero_shot)} → {percent(self.accuracy)}"),
-            table(self.clients, ("client", "images", "zero_shot", "accuracy")),
+            paragraph(head + " → ".join(map(percent, self.details.accuracy.change()))),
+            table(self.clients, ("client", "images", "zero_shot", "accuracy", *compared)),
+            *map(paragraph, self.verdicts),
         ]
         if held_out:
             parts += [paragraph("Nobody trains on:"), table(held_out, ("domain", "zero_shot", "accuracy"))]
@@ -78,7 +92,7 @@ class Result:
     @cached_property
     def details(self) -> Report:
         """Everything that report.json has: bytes, seconds, staleness, and accuracy by client and held-out domain."""
-        report = run_folder.read_report(self.folder / run_folder.REPORT)
+        report = self._report
         if not (self.is_best and report.best):
             return report
         scores = summary.scores_at(Evaluations(self._events), report.best.version)
@@ -87,13 +101,16 @@ class Result:
     @cached_property
     def best(self) -> "Result":
         """The same result with the best version by validation in the place of the last one. Raises ConfigError."""
+        self._check_unchanged()
         return Result(
-            self.folder, group=self._group, client=self._client, weights=self._weights, plugins=self._plugins, best=True
-        )
+            self.folder, group=self._group, client=self._client, weights=self._weights, plugins=self._plugins,
+            best=True, site=self._site,
+        )  # fmt: skip
 
     @property
     def adapter_file(self) -> Path:
         """The file with the tensors."""
+        self._check_unchanged()
         return run_folder.find_adapter(self._adapter)
 
     @property
@@ -109,7 +126,22 @@ class Result:
     @property
     def zero_shot(self) -> float | None:
         """The mean accuracy of the clients with CLIP alone, before any training."""
-        return mean([a for a in self.details.accuracy.zero_shot.values() if a is not None])
+        return self.details.accuracy.change()[0]
+
+    @property
+    def alone(self) -> float | None:
+        """The mean accuracy of the clients, each with a model of its own images. See `details.benefit`."""
+        return self.details.benefit.mean.alone if self.details.benefit else None
+
+    @property
+    def personal(self) -> float | None:
+        """The same with the models of `evaluate.personal`. `quorate.load(run, client=NAME)` uses one of them."""
+        return self.details.benefit.mean.personal if self.details.benefit else None
+
+    @property
+    def verdicts(self) -> list[str]:
+        """Sentences on where the model fails, and on whether joining has helped."""
+        return list(verdicts(self.details))
 
     @cached_property
     def history(self) -> list[Row]:
@@ -141,13 +173,17 @@ class Result:
 
         client; images: to train on; zero_shot, accuracy: before and after; asked, accepted, late, rejected, lost: what
         became of its updates; weight: the sum of their weights; adapter: its name, if the clients train different ones.
+        If the run has compared them: alone, personal: as the properties; gain: personal, or else accuracy, minus alone;
+        margin: half the width of its 95 % interval.
         """
         images = {name: parts["train"] for name, parts in Evaluations(self._events).clients.items()}
         accuracy, ledger = self.details.accuracy, self.details.ledger
         adapters = {name: {"adapter": adapter} for name, adapter in self.details.adapters.items()}
+        gains = self.details.benefit.clients if self.details.benefit else {}
         return [
             {"client": name, "images": images.get(name), "zero_shot": accuracy.zero_shot.get(name), "accuracy": final,
-             **ledger.get(name, LedgerEntry()).model_dump(), **adapters.get(name, {})}
+             **ledger.get(name, LedgerEntry()).model_dump(), **adapters.get(name, {}),
+             **{column: getattr(gains.get(name), column, None) for column in COMPARED if gains}}
             for name, final in accuracy.final.items()
         ]  # fmt: skip
 
@@ -191,7 +227,7 @@ class Result:
         return [names[i] for i in self.predict_proba(images, texts).argmax(axis=1)]
 
     def predict_labels(self, images: "Images") -> list[list[str]]:
-        """Of each image all classes with a probability above 0.5, for runs with several labels. Raises DataError."""
+        """Of each image all classes above their thresholds: 0.5, unless the run has chosen them. Raises DataError."""
         return [self._classifier.labels(row) for row in self.predict_proba(images).tolist()]
 
     def predict_proba(
@@ -223,6 +259,7 @@ class Result:
         pictures: show some with their predictions; True takes test images of the run, and a folder takes its images.
         Raises ConfigError if a library for plots is missing, DataError.
         """
+        self._check_unchanged()
         target = Path(path or f"{self.name}.html").expanduser()
         write_page(saved_timeline(self.folder), self._events, target, self._pictures(pictures) if pictures else ())
         return target
@@ -235,6 +272,7 @@ class Result:
         """
         from quorate.orchestrator.export import bundle  # noqa: PLC0415
 
+        self._check_unchanged()
         to = Path(folder).expanduser()
         bundle.export(
             str(self.folder), to, group=self._group, client=self._client, weights=self._weights, plugins=self._plugins,
@@ -246,15 +284,17 @@ class Result:
         from quorate.orchestrator.reports.html import pictures  # noqa: PLC0415
 
         if isinstance(source, bool):
-            experiment = Experiment.model_validate(self._events[0].facts["experiment"])
+            experiment = Experiment.from_stored(self._events[0].facts["experiment"])
             images = pictures.of_test_splits(experiment, settings.read().cache, self._plugins)
         else:
             images = pictures.of_folder(Path(source).expanduser(), self._classifier.facts.classes)
         return pictures.classified(images, self._classifier)
 
-    @cached_property
-    def _events(self) -> list[Event]:
-        return read_journal(self.folder)
+    def _check_unchanged(self) -> None:
+        """Raises ConfigError if the folder holds another result by now."""
+        if run_folder.read_report(self.folder / run_folder.REPORT) != self._report:
+            message = f"this result is version {self.details.version} of {self.name}, whose files have been replaced"
+            raise ConfigError(message, hint=f"quorate.load({self.name!r}) reads the new ones")
 
     @cached_property
     @python_hints()
@@ -268,6 +308,7 @@ class Result:
         adapter = with_weights(
             chosen(self._adapter, self._group, self._client, self._plugins, self._site), self._weights
         )
+        self._check_unchanged()
         return classifier(adapter, settings.read().cache, self._plugins)
 
 

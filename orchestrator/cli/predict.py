@@ -4,7 +4,7 @@ import json
 import sys
 from collections.abc import Iterator, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 import click
 
@@ -15,7 +15,6 @@ from quorate.orchestrator.formatting import path_text, percent, print_error
 from quorate.orchestrator.storage.run_folder import find_best
 from quorate.schemas.adapter import AdapterFacts
 from quorate.schemas.errors import DataError
-from quorate.schemas.objective import THRESHOLD
 
 if TYPE_CHECKING:
     from quorate.workers.classifier import Classifier
@@ -55,6 +54,7 @@ def predict(  # noqa: PLR0917 (click names each)
     """Print the likeliest classes of IMAGES (files or folders) by an ADAPTER (a file or a run).
 
     With several labels per image, all above 50 % are printed, also beyond --top.
+    After a run with evaluate.thresholds, each line ends with the classes that are above theirs.
     The exit code is 1 if an image cannot be read.
     """
     print_starting(None, quiet=as_json)
@@ -87,17 +87,25 @@ def _note_personal_models(facts: AdapterFacts, plugins: tuple[str, ...]) -> None
         print_error(f"this is the shared model, but {facts.method.name} trains personal ones: --client takes one")
 
 
-def _predictions(model: "Classifier", paths: Sequence[Path], top: int) -> Iterator[list[tuple[str, float]] | str]:
-    """For each image its likeliest classes with their probabilities, or the reason why it cannot be read."""
+class _Prediction(NamedTuple):
+    """top: the likeliest classes with their probabilities. labels: those above their thresholds, in the same order."""
+
+    top: list[tuple[str, float]]
+    labels: list[str]
+
+
+def _predictions(model: "Classifier", paths: Sequence[Path], top: int) -> Iterator[_Prediction | str]:
+    """For each image its prediction, or the reason why it cannot be read."""
     from quorate.workers.classifier import Unreadable  # noqa: PLC0415
 
     for prediction in model.classify(paths):
         if isinstance(prediction, Unreadable):
             yield prediction.why
         else:
-            count = max(top, int((prediction > THRESHOLD).sum()))
-            values, places = prediction.topk(min(count, len(prediction)))
-            yield [(model.facts.classes[i], p) for i, p in zip(places.tolist(), values.tolist(), strict=True)]
+            labels = model.labels(prediction.tolist())
+            ranked = sorted(zip(model.facts.classes, prediction.tolist(), strict=True), key=lambda pair: -pair[1])
+            shown = ranked[:top] + [(name, p) for name, p in ranked[top:] if name in labels]
+            yield _Prediction(shown, [name for name, _ in shown if name in labels])
 
 
 def _print_text(model: "Classifier", paths: Sequence[Path], top: int) -> int:
@@ -108,7 +116,10 @@ def _print_text(model: "Classifier", paths: Sequence[Path], top: int) -> int:
             unreadable += 1
             print_error(prediction)
         else:
-            click.echo(f"{path_text(path):<{width}}  " + "  ".join(f"{name} {percent(p)}" for name, p in prediction))
+            cells = [f"{name} {percent(p)}" for name, p in prediction.top]
+            if model.facts.thresholds:
+                cells.append(f"labels: {', '.join(prediction.labels) or 'none'}")
+            click.echo("  ".join([f"{path_text(path):<{width}}", *cells]))
     return unreadable
 
 
@@ -119,11 +130,11 @@ def _print_json(model: "Classifier", paths: Sequence[Path], others: Sequence[Pat
         if isinstance(prediction, str):
             unreadable.append({"image": path, "why": prediction})
         else:
-            images.append({"image": path, "top": [{"class": name, "probability": p} for name, p in prediction]})
-            if model.facts.objective == "multi_label":
-                images[-1]["labels"] = [name for name, p in prediction if p > THRESHOLD]
+            images.append({"image": path, "top": [{"class": name, "probability": p} for name, p in prediction.top]})
+            if model.facts.objective == "multi_label" or model.facts.thresholds:
+                images[-1]["labels"] = prediction.labels
     document = {
-        **model.facts.model_dump(mode="json", include={"run", "version", "sha256", "classes"}),
+        **model.facts.model_dump(mode="json", include={"run", "version", "sha256", "classes", "thresholds"}),
         "images": images,
         "unreadable": unreadable,
         "left_out": [path_text(path) for path in others],

@@ -10,7 +10,7 @@ from quorate.orchestrator.engine import validation
 from quorate.orchestrator.engine.events import record_answered, record_lost
 from quorate.orchestrator.engine.protected_rounds import ProtectedRounds
 from quorate.orchestrator.engine.run_state import RunState
-from quorate.orchestrator.engine.update_checks import admit, implausible, largest
+from quorate.orchestrator.engine.update_checks import admit, implausible, largest, unusable_personal_model
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.experiment.preflight import unreadable_hint
 from quorate.orchestrator.simulation.simulator import Simulator
@@ -129,12 +129,19 @@ class Admission:
             self._record_loss(task, client, at, result.failed)
         elif task.kind == "train":
             self._take_update(task, result, at)
-        elif client in task.clients and (problem := implausible(result)):
-            self._record_loss(task, client, at, problem)
         elif client in task.clients:
-            self.state.journal.record("evaluated", at, task.base, client, **_scores(result))
-            if (accuracy := result.metrics.get("validation")) is not None:
-                self.state.validation = validation.add(self.state.validation, task.base, task.site or "", accuracy)
+            self._take_evaluation(task, result, at)
+
+    def _take_evaluation(self, task: OpenTask, result: ClientResult, at: float) -> None:
+        state, score = self.state, self.plan.experiment.evaluate.score
+        if problem := implausible(result) or unusable_personal_model(result, task, self.commits.run):
+            self._record_loss(task, result.client, at, problem)
+            return
+        state.journal.record("evaluated", at, task.base, result.client, **_scores(result))
+        if (accuracy := result.metrics.get("validation")) is not None:
+            state.validation = validation.add(state.validation, task.base, task.site or "", accuracy)
+        if score != "accuracy" and (counts := result.validation_predictions):
+            state.validation = validation.add_predictions(state.validation, task.base, task.site or "", counts, score)
 
     def _take_update(self, task: OpenTask, result: ClientResult, at: float) -> None:
         state, model = self.state, self.state.model.tensors.get(task.group, {})
@@ -200,7 +207,8 @@ class Admission:
 
 
 def _scores(result: ClientResult) -> dict[str, object]:
-    """The facts of an evaluation: its metrics, and its predictions if the worker reports them."""
-    predictions = {"predictions": result.predictions, "zero_shot_predictions": result.zero_shot_predictions}
-    metrics = {name: value for name, value in result.metrics.items() if name not in predictions}
-    return metrics | {name: p.model_dump(mode="json") for name, p in predictions.items() if p}
+    """The facts of an evaluation: its metrics, and what else the worker reports."""
+    names = ("predictions", "zero_shot_predictions", "validation_predictions", "personal_predictions", "baselines")
+    parts = {name: getattr(result, name) for name in names} | {"personal_model": result.private}
+    metrics = {name: value for name, value in result.metrics.items() if name not in parts}
+    return metrics | {name: part.model_dump(mode="json") for name, part in parts.items() if part}

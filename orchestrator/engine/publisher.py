@@ -100,9 +100,11 @@ class Publisher:
         return ClientSlot(client=client, private=state, outputs=self._uploads(task, client, ttl))
 
     def _uploads(self, task: OpenTask, client: str, ttl: float) -> dict[str, UploadTarget]:
-        if task.kind != "train":
-            return {}
-        kinds = {"update": "updates"} if task.site else {"update": "updates", "private": "private"}
+        kinds = {}
+        if task.kind == "train":
+            kinds = {"update": "updates"} if task.site else {"update": "updates", "private": "private"}
+        elif task.kind == "evaluate" and self.experiment.evaluate.personal and not task.site:
+            kinds = {"private": "personal"}
         return {
             name: upload_target(self.blobs, keys.upload(self.run, kind, task.task_id, task.attempt, client), ttl)
             for name, kind in kinds.items()

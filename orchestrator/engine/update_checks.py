@@ -9,7 +9,7 @@ from collections.abc import Mapping
 import torch
 
 from quorate.infra.blobs import BlobStore
-from quorate.orchestrator.storage import keys
+from quorate.orchestrator.storage import keys, personal_models
 from quorate.schemas.errors import BlobCorrupt, BlobMissing, CodecError
 from quorate.schemas.messages import OWN, BlobRef, ClientResult, Rejected
 from quorate.schemas.run_records import OpenTask
@@ -76,8 +76,15 @@ def implausible(result: ClientResult) -> str:
     wrong = [name for name in shares if not 0 <= result.metrics.get(name, 0) <= 1]
     if wrong:
         return f"{wrong[0]} is not between 0 and 1"
-    images = {p.total for p in (result.predictions, result.zero_shot_predictions) if p}
+    images = {p.total for p in (result.predictions, result.zero_shot_predictions, result.personal_predictions) if p}
     return "the predictions are not one for each test image" if images - {result.metrics.get("examples")} else ""
+
+
+def unusable_personal_model(result: ClientResult, task: OpenTask, run: str) -> str:
+    """Why the personal model of an evaluation must not be read; empty if it may, or if there is none."""
+    if result.private and not _granted(result.private, result.client, task, run):
+        return "the personal model is not under a key that was granted"
+    return "the personal model is too large" if result.private and result.private.size > personal_models.LARGEST else ""
 
 
 def largest(form: Tensors) -> int:
@@ -113,4 +120,4 @@ def above_max_norm(tensors: Tensors, max_norm: float | None) -> Rejected | None:
 def _granted(private: BlobRef, client: str, task: OpenTask, run: str) -> bool:
     if task.site:
         return private.key == f"{OWN}{private.sha256}"
-    return keys.is_upload(private, run, "private", task, client)
+    return keys.is_upload(private, run, "private" if task.kind == "train" else "personal", task, client)

@@ -1,10 +1,11 @@
-"""The best version by validation accuracy, and when to stop because no better one comes.
+"""The best version by validation score, and when to stop because no better one comes.
 
 Pure functions of the record that each commit stores. Evaluations may end in any order; versions are judged in theirs.
 """
 
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 
+from quorate.schemas.class_scores import Predictions
 from quorate.schemas.experiment import Evaluate
 from quorate.schemas.run_records import Candidate, Validation
 
@@ -23,7 +24,21 @@ def add(validation: Validation, version: int, site: str, accuracy: float) -> Val
         clients, total = candidate.sites.get(site, (0, 0.0))
         return candidate.model_copy(update={"sites": candidate.sites | {site: (clients + 1, total + accuracy)}})
 
-    pending = (added(c) if c.version == version else c for c in validation.pending)
+    return _changed(validation, version, added)
+
+
+def add_predictions(validation: Validation, version: int, site: str, counts: Predictions, score: str) -> Validation:
+    """With the predictions of one more task, for another score than accuracy."""
+    kept = counts if score == "auc" else counts.model_copy(update={"histograms": {}})  # each commit stores them
+
+    def added(candidate: Candidate) -> Candidate:
+        return candidate.model_copy(update={"score": score, "predictions": (*candidate.predictions, (site, kept))})
+
+    return _changed(validation, version, added)
+
+
+def _changed(validation: Validation, version: int, change: Callable[[Candidate], Candidate]) -> Validation:
+    pending = (change(c) if c.version == version else c for c in validation.pending)
     return validation.model_copy(update={"pending": tuple(pending)})
 
 
@@ -42,11 +57,11 @@ def judge(validation: Validation, awaited: Collection[int]) -> Validation:
 def _is_better(candidate: Candidate, best: Candidate) -> bool:
     """Compared at the sites that have evaluated both, so that a hard site cannot help a version by its silence."""
     common = sorted(candidate.sites.keys() & best.sites.keys())
-    return not common or candidate.accuracy(common) > best.accuracy(common)
+    return not common or candidate.value(common) > best.value(common)
 
 
 def why_stop(validation: Validation, spec: Evaluate) -> str:
     """Why the run should stop early; empty if it should not."""
     if spec.patience is None or validation.best is None or validation.since_best < spec.patience:
         return ""
-    return f"the validation accuracy has not improved since version {validation.best.version}"
+    return f"the validation {spec.score} has not improved since version {validation.best.version}"

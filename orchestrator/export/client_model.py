@@ -6,17 +6,17 @@ from pathlib import Path
 
 from pydantic import ValidationError
 
-from quorate.infra import settings
-from quorate.infra.blobs import BlobStore
+from quorate.infra import files, settings
+from quorate.infra.blobs import BlobStore, verified
 from quorate.infra.runtime import connect_blobs
-from quorate.orchestrator.storage import run_folder
+from quorate.orchestrator.storage import personal_models, run_folder
 from quorate.orchestrator.storage.commits import Commits
 from quorate.orchestrator.storage.journal import read_journal
 from quorate.orchestrator.storage.outages import warn_once
-from quorate.schemas.adapter import PRIVATE
+from quorate.schemas.adapter import PERSONAL, PRIVATE
 from quorate.schemas.errors import BlobError, CodecError, ConfigError, StoreError
 from quorate.schemas.evaluations import Evaluations
-from quorate.schemas.messages import OWN
+from quorate.schemas.messages import OWN, BlobRef
 from quorate.schemas.run_records import Event, home
 from quorate.workers.adapter_file import Adapter, by_group, of_group
 from quorate.workers.execution.private_state import PrivateFiles
@@ -53,23 +53,52 @@ def chosen(
         if adapter.facts.client != client:
             raise ConfigError(f"this is the personal model of {adapter.facts.client}, not of {client}")
         return adapter
-    return _of_client(adapter, read_journal(run_folder.find_adapter(path).parent), client, plugins, site)
+    folder = run_folder.find_adapter(path).parent
+    events = read_journal(folder)
+    _check_client(adapter, events, client)
+    trained = _of_client(adapter, events, client, plugins, site)
+    if model := personal_models.references(events, adapter.facts.version).get(client):
+        at_site = model.key.startswith(OWN)
+        tensors = _at_site(site, adapter.facts.run, client, model.sha256) if at_site else _in_folder(folder, model)
+        return _personal(trained, client, tensors, PERSONAL)
+    if Evaluations(events[:1]).spec.get("personal"):
+        hint = "owners adapt the last version when they evaluate it; leave out the client for the joint model"
+        raise ConfigError(f"{client} has no personal model of version {adapter.facts.version}", hint=hint)
+    if trained.facts.client is None and len(by_group(adapter)) < 2:
+        hint = "do not name a client, or run with evaluate.personal: true"
+        raise ConfigError(f"{adapter.facts.method.name} has one model for all clients", hint=hint)
+    return trained
+
+
+def _check_client(adapter: Adapter, events: list[Event], client: str) -> None:
+    """Raises ConfigError unless the run is known to have this client."""
+    clients = sorted(Evaluations(events).clients) or sorted(adapter.facts.groups)
+    if not clients:
+        hint = f"name the whole folder of run {adapter.facts.run}, with its journal"
+        raise ConfigError(f"the adapter file alone does not lead to the model of {client}", hint=hint)
+    if client not in clients:
+        raise ConfigError(f"run {adapter.facts.run} has no client {client}", hint=f"there are {_some(clients)}")
+
+
+def _in_folder(folder: Path, model: BlobRef) -> Tensors:
+    """A personal model from the folder of its run. Raises ConfigError."""
+    path = folder / personal_models.file_name(model)
+    try:
+        return unpack(verified(model, files.read_whole(path, personal_models.LARGEST)))
+    except (OSError, BlobError, CodecError):
+        raise ConfigError(f"{path} is missing or damaged", hint="copy the whole folder of the run") from None
 
 
 def _of_client(
     adapter: Adapter, events: list[Event], client: str, plugins: Collection[str] | None, site: Path | None
 ) -> Adapter:
-    """The personal model of a client, or else that of its group."""
-    facts = adapter.facts
-    clients = sorted(Evaluations(events).clients) or sorted(facts.groups)
-    if client not in clients:
-        raise ConfigError(f"run {facts.run} has no client {client}", hint=f"there are {_some(clients)}")
-    is_grouped = len(by_group(adapter)) > 1
+    """The model that the method has trained for a client: its own, or else that of its group."""
+    facts, is_grouped = adapter.facts, len(by_group(adapter)) > 1
     group = _stored_group(adapter, events, client) if is_grouped and not facts.groups else facts.groups.get(client)
     shared = of_group(adapter, group)
     if has_personal_models(facts.method.name, plugins):
         if kept := next((e.facts.get("private", {}).get(client) for e in events if e.event == "finished"), None):
-            return _personal(shared, client, _at_site(site, facts.run, client, kept))
+            return _personal(shared, client, of_method(_at_site(site, facts.run, client, kept)))
         found = personal_adapters(shared, events, connect_blobs(settings.read(), warn_once), [client])
         if client not in found:
             raise ConfigError(
@@ -78,8 +107,6 @@ def _of_client(
                 "client that has not trained has none",
             )
         return found[client]
-    if not is_grouped:
-        raise ConfigError(f"{facts.method.name} has one model for all clients", hint="do not name a client")
     return _on_its_backbone(shared)
 
 
@@ -100,7 +127,7 @@ def _at_site(site: Path | None, run: str, client: str, sha256: str) -> Tensors:
         hint = "copy the folder of the run to that site, and add --data site.yaml there"
         raise ConfigError(f"the personal model of {client} never leaves its site", hint=hint)
     folder = read_site(site).private
-    if state := of_method(PrivateFiles(folder).find(run, client, sha256)):
+    if state := PrivateFiles(folder).find(run, client, sha256):
         return state
     hint = "name the site.yaml of the worker that has trained it"
     raise ConfigError(f"{folder} does not hold the personal model of {client} in run {run}", hint=hint)
@@ -156,7 +183,8 @@ def personal_adapters(
     return {client: _personal(adapter, client, state) for client, state in states.items() if state}
 
 
-def _personal(adapter: Adapter, client: str, state: Tensors) -> Adapter:
-    tensors = adapter.tensors | {f"{PRIVATE}{name}": t for name, t in state.items()}
-    changes = {"client": client, "sha256": fingerprint(tensors)}
+def _personal(adapter: Adapter, client: str, state: Tensors, prefix: str = PRIVATE) -> Adapter:
+    tensors = adapter.tensors | {f"{prefix}{name}": t for name, t in state.items()}
+    thresholds = () if prefix == PERSONAL else adapter.facts.thresholds  # they were chosen for other probabilities
+    changes = {"client": client, "sha256": fingerprint(tensors), "thresholds": thresholds}
     return _on_its_backbone(Adapter(adapter.facts.model_copy(update=changes), tensors))

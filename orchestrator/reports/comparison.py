@@ -79,14 +79,13 @@ def _read(name: str, events: Sequence[Event]) -> _Run:
         raise ConfigError(f"run {name} has no version 0 yet", hint="quorate runs shows its status")
     facts = first["started"].facts
     try:
-        experiment = Experiment.model_validate(facts["experiment"])
+        experiment = Experiment.from_stored(facts["experiment"])
     except ValidationError:
         raise ConfigError(f"run {name} was made by another version of quorate and cannot be compared") from None
     closes = [e for e in events if e.event == "closed"]
     version = max((e.version for e in closes), default=0)
     accuracy = Evaluations(events).report(version)
-    zero_shot = [a for a in accuracy.zero_shot.values() if a is not None]
-    before = fmean(zero_shot) if zero_shot else None
+    before, after = accuracy.change()
     held_out = [h.final for h in accuracy.held_out.values() if h.final is not None]
     line = ComparedRun(
         run=name,
@@ -96,7 +95,7 @@ def _read(name: str, events: Sequence[Event]) -> _Run:
         version=version,
         zero_shot=before,
         mean=accuracy.mean,
-        gain=None if before is None or accuracy.mean is None else accuracy.mean - before,
+        gain=None if before is None or after is None else after - before,
         worst=accuracy.worst,
         held_out=fmean(held_out) if held_out else None,
         bytes_up=summary.total(events, summary.UP, "bytes"),

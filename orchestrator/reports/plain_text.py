@@ -7,9 +7,10 @@ from datetime import datetime
 from rich.console import Console
 from rich.table import Table
 
-from quorate.orchestrator.formatting import ago, counted, percent, plain, print_lines, size, table
-from quorate.schemas.class_scores import ranking_scores, weakest_first
-from quorate.schemas.evaluations import mean
+from quorate.orchestrator.formatting import ago, counted, percent, plain, print_lines, share, size, table
+from quorate.orchestrator.reports.verdict import points, verdicts
+from quorate.schemas.benefit import Benefit, Gain
+from quorate.schemas.class_scores import Scores, ranking_scores, weakest_first
 from quorate.schemas.messages import ALL
 from quorate.schemas.objective import ACCURACY
 from quorate.schemas.report import Report
@@ -19,6 +20,7 @@ from quorate.schemas.timeline import RunTimeline, TimelineRound
 MOST_CHANGES = 4
 """Changes of the accuracy in the last lines of a run."""
 MOST_WARNINGS = 3
+MOST_OWNERS = 20
 WEAKEST = 5
 """Classes that the report names."""
 
@@ -48,6 +50,8 @@ def print_timeline(timeline: RunTimeline, console: Console) -> None:
     if timeline.report:
         console.print()
         print_report(timeline.report, console)
+        for line in verdicts(timeline.report):
+            print_lines(console, line, wrap=True)
 
 
 def print_round(round_: TimelineRound, console: Console, *, status: str = "") -> None:
@@ -80,6 +84,10 @@ def print_report(report: Report, console: Console) -> None:
         console.print(_client_table(report))
     if report.accuracy.held_out:
         print_lines(console, "* held out: nobody trains on it")
+    if report.benefit:
+        console.print()
+        console.print(_benefit_table(report.benefit))
+        console.print()
     if report.objective in ACCURACY:
         ranking = ", ".join(f"{name} {percent(value)}" for name, value in ranking_scores(report.scores).items())
         print_lines(console, f"{ACCURACY[report.objective]}\n{ranking}".strip(), wrap=True)
@@ -107,10 +115,14 @@ def notes(report: Report) -> Iterator[str]:
     """Lines on the best version, queries, the privacy budget and warnings, where there is something to say."""
     if (best := report.best) and best.version != report.version:
         yield f"best by validation: version {best.version}, with a mean of {percent(best.mean)} (best.safetensors)"
+    if chosen := [(c.name, c.threshold) for c in sorted(report.classes, key=lambda c: c.images) if c.threshold]:
+        for name, at in chosen[:WEAKEST]:
+            scores = f"recall {percent(at.recall)}, precision {percent(at.precision)}"
+            yield f"{name} above its threshold of {share(at.probability)}: {scores}"
     if report.queries:
         yield f"queries of the black box: {report.queries:,}"
     if report.privacy:
-        yield f"privacy: {report.privacy}, noise multiplier {report.privacy.noise_multiplier:.3g}"
+        yield f"privacy: {report.privacy}, noise multiplier {report.privacy.noise_multiplier:.3g}, per client"
     yield from (f"warning: {warning}" for warning in report.warnings[:MOST_WARNINGS])
     if len(report.warnings) > MOST_WARNINGS:
         yield f"report.json has all {len(report.warnings)} warnings"
@@ -119,10 +131,17 @@ def notes(report: Report) -> Iterator[str]:
 def _class_lines(report: Report) -> str:
     """The means over the classes, and the classes that are recognised least."""
     scores = report.scores
-    auc = "" if scores.auc is None else f", AUC {scores.auc:.3f}"
     lines = f"over classes: recall {percent(scores.recall)}, precision {percent(scores.precision)}, macro F1 "
     weakest = [f"{c.name} {percent(c.recall, unit='')}" for c in weakest_first(report.classes)[:WEAKEST]]
-    return f"{lines}{percent(scores.f1)}{auc}\nleast recognised: {', '.join(weakest)} %"
+    return f"{lines}{percent(scores.f1)}{_auc(scores)}\nleast recognised: {', '.join(weakest)} %"
+
+
+def _auc(scores: Scores) -> str:
+    if scores.auc is None:
+        return ""
+    if scores.auc_error is None:
+        return f", AUC {scores.auc:.3f} within clients"
+    return f", AUC {scores.auc:.3f}" + (f" ± {scores.auc_error:.3f}" if round(scores.auc_error, 3) else "")
 
 
 def closing_lines(report: Report) -> str:
@@ -131,8 +150,8 @@ def closing_lines(report: Report) -> str:
         return ""
     accuracy = report.accuracy
     pairs = {
-        "mean": (mean([a for a in accuracy.zero_shot.values() if a is not None]), accuracy.mean),
-        "worst client": (min((a for a in accuracy.zero_shot.values() if a is not None), default=None), accuracy.worst),
+        "mean": accuracy.change(),
+        "worst client": accuracy.change(min),
         **{f"held out {name}": (held.zero_shot, held.final) for name, held in accuracy.held_out.items()},
     }
     changes = [
@@ -142,10 +161,10 @@ def closing_lines(report: Report) -> str:
     ]
     more = f", and {len(changes) - MOST_CHANGES} more" if len(changes) > MOST_CHANGES else ""
     texts = " --text TEXT --text TEXT" if report.objective == "captions" else ""
-    said = f"accuracy from zero-shot to version {report.version}: {', '.join(changes[:MOST_CHANGES])}{more}\n"
-    return (
-        said if changes else ""
-    ) + f"next: quorate predict {report.run} IMAGES{texts}, or quorate report {report.run} --html"
+    said = f"accuracy from zero-shot to version {report.version}: {', '.join(changes[:MOST_CHANGES])}{more}"
+    client = " --client NAME" if report.benefit and report.benefit.mean.personal is not None else ""
+    then = f"next: quorate predict {report.run} IMAGES{texts}{client}, or quorate report {report.run} --html"
+    return "\n".join([*([said] if changes else []), *verdicts(report), then])
 
 
 def run_status(timeline: RunTimeline) -> str:
@@ -248,15 +267,29 @@ def _client_table(report: Report) -> Table:
         rows.append((client, *_percents(accuracy.zero_shot[client], final), *map(str, counts),
                      *_percents(entry.weight / weight if weight else None),
                      *([report.adapters.get(client, "")] if report.adapters else [])))  # fmt: skip
-    zero_shot = [a for a in accuracy.zero_shot.values() if a is not None]
-    rows += [(), ("mean", *_percents(mean(zero_shot), accuracy.mean))]
-    rows += [("worst", *_percents(min(zero_shot, default=None), accuracy.worst))]
+    rows += [(), ("mean", *_percents(*accuracy.change())), ("worst", *_percents(*accuracy.change(min)))]
     rows += [("rare classes", *_percents(accuracy.zero_shot_tail, accuracy.tail))] if accuracy.tail is not None else []
     rows += [()]
     rows += [(f"{domain} *", *_percents(held.zero_shot, held.final)) for domain, held in accuracy.held_out.items()]
     head = ["client", "zero-shot", "final", "asked", "accepted", "late", "rejected", "lost", "weight"]
     head += ["adapter"] if report.adapters else []
     return table(head, rows, title=f"run {report.run}: accuracy in %, updates, share of the weight in %")
+
+
+def _benefit_table(benefit: Benefit) -> Table:
+    """The owners that gain least, and the mean of all."""
+    columns = ["zero_shot", "alone", "joint"] + ([] if benefit.mean.personal is None else ["personal"])
+
+    def row(name: str, gain: Gain) -> tuple[str, ...]:
+        return name, *_percents(*(getattr(gain, column) for column in columns)), points(gain)
+
+    shown = sorted(benefit.clients, key=lambda name: benefit.clients[name].gain)[:MOST_OWNERS]
+    rows = [row(name, benefit.clients[name]) for name in sorted(shown)]
+    if more := len(benefit.clients) - len(shown):
+        rows.append((f"{more:,} more",))
+    head = ["owner", *(column.replace("_", "-") for column in columns), "gain over alone"]
+    title = f"{'balanced ' if benefit.balanced else ''}accuracy in %, 95 % intervals"
+    return table(head, [*rows, (), row("all", benefit.mean)], title=title)
 
 
 def _percents(*values: float | None) -> Iterator[str]:

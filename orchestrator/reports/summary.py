@@ -1,9 +1,10 @@
 """What the events of a run add up to: bytes, staleness, the ledger of updates, the report."""
 
 from collections import Counter, defaultdict
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Iterator
 from typing import Any
 
+from quorate.orchestrator.formatting import counted
 from quorate.schemas.errors import RunFailed
 from quorate.schemas.evaluations import Evaluations
 from quorate.schemas.privacy import PrivacySpent
@@ -86,6 +87,7 @@ def scores_at(evaluations: Evaluations, version: int) -> dict[str, Any]:
     return {
         "version": version,
         "accuracy": evaluations.report(version),
+        "benefit": evaluations.benefit(version),
         "scores": evaluations.scores(version),
         "classes": evaluations.class_scores(version),
         "confusion": evaluations.confusion(version),
@@ -94,7 +96,17 @@ def scores_at(evaluations: Evaluations, version: int) -> dict[str, Any]:
 
 def _best(finished: Event, evaluations: Evaluations) -> Best | None:
     best = finished.facts.get("best")
-    return Best(**best, mean=evaluations.report(best["version"]).mean) if best else None
+    if not best:
+        return None
+    if evaluations.score != "accuracy":
+        best = best | {"score": evaluations.score, "validation": evaluations.validation_score(best["version"]) or 0.0}
+    return Best(**best, mean=evaluations.report(best["version"]).mean)
+
+
+def _warnings(events: Iterable[Event], evaluations: Evaluations, version: int) -> Iterator[str]:
+    yield from (e.facts["reason"] for e in events if e.event == "warned")
+    if overdue := len(evaluations.reported(version, "alone_overdue")):
+        yield f"{counted(overdue, 'owner')} had no time to fit a model alone or a personal one: raise rounds.deadline_s"
 
 
 def build_report(run: str, events: list[Event], adapter_sha256: str | None) -> Report:
@@ -114,7 +126,7 @@ def build_report(run: str, events: list[Event], adapter_sha256: str | None) -> R
         virtual_seconds=finished.at - started.at if started.facts["virtual"] else None,
         best=_best(finished, evaluations),
         privacy=privacy(events).get(finished.version),
-        warnings=tuple(e.facts["reason"] for e in events if e.event == "warned"),
+        warnings=tuple(_warnings(events, evaluations, finished.version)),
         bytes_up=total(events, UP, "bytes"),
         bytes_down=total(events, DOWN, "bytes"),
         wasted_share=wasted_share(events),

@@ -7,7 +7,7 @@ import shutil
 import tempfile
 from collections.abc import Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -21,9 +21,11 @@ from quorate.orchestrator.storage.journal import read_beginning, read_ends
 from quorate.schemas.adapter import AdapterFacts
 from quorate.schemas.base import canonical
 from quorate.schemas.errors import ConfigError
+from quorate.schemas.evaluations import Evaluations
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.report import Report
 from quorate.schemas.run_records import Commit, Event, home
+from quorate.schemas.splits import SplitRecord
 
 if TYPE_CHECKING:
     from quorate.workers.adapter_file import Adapter
@@ -32,6 +34,7 @@ if TYPE_CHECKING:
 FOLDER = Path("runs")
 ADAPTER, REPORT = "adapter.safetensors", "report.json"
 BEST = "best.safetensors"
+SPLIT = "split.json"
 
 
 @dataclass(frozen=True)
@@ -47,7 +50,7 @@ class Version:
 class Outcome:
     """What a run leaves: its report, its events, the final tensors of each group, and its last commit if it has one.
 
-    best: the best version by validation.
+    best: the best version by validation. personal: the files of personal models, by name.
     """
 
     report: Report
@@ -55,6 +58,8 @@ class Outcome:
     tensors: "dict[str, Tensors]"
     commit: Commit | None
     best: Version | None = None
+    split: SplitRecord | None = None
+    personal: dict[str, bytes] = field(default_factory=dict)
 
 
 def save(outcome: Outcome, experiment: Experiment, folder: Path = FOLDER) -> Path:
@@ -67,6 +72,7 @@ def save(outcome: Outcome, experiment: Experiment, folder: Path = FOLDER) -> Pat
     if not target.exists():
         with atomic_folder(target) as part:
             for name, data in _contents(outcome, experiment, report):
+                (part / name).parent.mkdir(exist_ok=True)
                 (part / name).write_bytes(data)
         return target
     if files.read_whole(target / REPORT, LARGEST) == report:
@@ -74,6 +80,7 @@ def save(outcome: Outcome, experiment: Experiment, folder: Path = FOLDER) -> Pat
     if read_ends(target)[:1] != outcome.events[:1]:
         raise ConfigError(f"{target} holds another run of this name", hint="move it away, or choose another --name")
     for name, data in _contents(outcome, experiment, report):
+        (target / name).parent.mkdir(exist_ok=True)
         files.write_whole(target / name, data)
     return target
 
@@ -90,6 +97,9 @@ def _contents(outcome: Outcome, experiment: Experiment, report: bytes) -> Iterat
         yield ADAPTER, _adapter(outcome, experiment, last)
     if outcome.best is not None:
         yield BEST, _adapter(outcome, experiment, outcome.best)
+    if outcome.split is not None:
+        yield SPLIT, canonical(outcome.split)
+    yield from outcome.personal.items()
     yield REPORT, report
 
 
@@ -120,6 +130,7 @@ def _adapter(outcome: Outcome, experiment: Experiment, version: Version) -> byte
 
     described = next(e for e in outcome.events if e.event == "described")
     tensors = flatten_groups(version.tensors)
+    classes = Evaluations(outcome.events).class_scores(version.number) if experiment.evaluate.thresholds else ()
     facts = AdapterFacts(
         method=experiment.method,
         objective=experiment.objective,
@@ -132,6 +143,7 @@ def _adapter(outcome: Outcome, experiment: Experiment, version: Version) -> byte
         version=version.number,
         groups=_groups(outcome, version),
         sha256=fingerprint(tensors),
+        thresholds=tuple(c.threshold.probability for c in classes if c.threshold),
     )
     return serialise(facts, tensors)
 
@@ -162,6 +174,16 @@ def read_report(path: Path) -> Report:
         raise ConfigError(f"there is no {path}", hint="quorate runs lists what there is") from None
     except (OSError, ValidationError) as e:
         raise ConfigError(f"{path} is not a report: {str(e).splitlines()[0]}") from None
+
+
+def read_split(folder: Path) -> SplitRecord | None:
+    """How a run has split the images of the pool; None if its folder does not say. Raises ConfigError."""
+    try:
+        return SplitRecord.model_validate_json(files.read_whole(folder / SPLIT, LARGEST))
+    except FileNotFoundError:
+        return None
+    except (OSError, ValidationError):
+        raise ConfigError(f"{folder / SPLIT} is damaged", hint="copy the folder of the run again") from None
 
 
 def find_adapter(path: Path) -> Path:

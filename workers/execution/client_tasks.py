@@ -11,12 +11,12 @@ from dataclasses import dataclass, replace
 from functools import cached_property
 from itertools import islice
 from pathlib import Path
+from random import Random
 
 import structlog
 import torch
 from torch import nn
 
-from quorate.schemas.class_scores import Predictions
 from quorate.schemas.errors import BlobCorrupt, BlobMissing, CodecError, ConfigError, DataError
 from quorate.schemas.messages import ClientResult, ClientSlot, Task
 from quorate.schemas.privacy import Enrolment
@@ -24,12 +24,12 @@ from quorate.workers.data.lazy_images import images_used
 from quorate.workers.data.owners import Owner, Owners
 from quorate.workers.device import CPU
 from quorate.workers.execution.blob_client import BlobClient
+from quorate.workers.execution.evaluation import Evaluation, Scored, compare, pooled
 from quorate.workers.execution.failures import failure_code, is_timeout, public_message, redact_urls
-from quorate.workers.execution.predictions import count_predictions
 from quorate.workers.execution.private_state import PrivateStore
 from quorate.workers.execution.resources import Resources, concatenate, select
 from quorate.workers.method import Client, Examples, Method, Update
-from quorate.workers.objectives import is_right
+from quorate.workers.own_model import OutOfTime
 from quorate.workers.pipeline import (
     Codec,
     Label,
@@ -42,15 +42,17 @@ from quorate.workers.pipeline import (
 )
 from quorate.workers.plugins import load
 from quorate.workers.privacy.protected_update import Protect, check_enrolment
-from quorate.workers.rare_classes import rare_classes
 from quorate.workers.readout import Cosine
 from quorate.workers.setting import Setting
 from quorate.workers.tensors import Tensors, on_device
-from quorate.workers.training import accuracy, logits_of, one_thread
+from quorate.workers.training import logits_of, one_thread
 
 BATCH, BATCH_OF = 64, {"cuda": 512}
 """The most clients whose examples are in memory at the same time, and that are trained together, by device. An H100 was
 faster with 512 clients together than with 64 or 4,096 (docs/benchmarks.md)."""
+
+MOST_COMPARED = 100
+"""Of a task with more clients, only a sample fits a model alone, unless all need it for their personal models."""
 
 log = structlog.get_logger()
 
@@ -72,7 +74,7 @@ class ClientTask:
 
     def encode(self) -> int:
         """Encode the images of all clients that have a use for features. Returns how many were encoded."""
-        if not (self.method.traits.cached or (self.task.kind == "evaluate" and self.task.base == 0)):
+        if not (self.method.traits.cached or (self.task.kind == "evaluate" and self._measures_zero_shot)):
             return 0
         try:
             owners = [self._owner(slot) for slot in self.task.clients]
@@ -95,15 +97,25 @@ class ClientTask:
 
     def evaluate(self) -> Iterator[ClientResult]:
         """The results of all clients, in order. Raises store errors and faults of this machine."""
+        results, clients = dict[str, ClientResult](), dict[str, Evaluation]()
         for slot in self.task.clients:
             try:
-                yield self._evaluate(slot)
+                results[slot.client], found = self._evaluate(slot)
             except DataError as e:  # one owner's unreadable image must not hide the results of the others
                 if failure_code(e) != "client":  # caused by this machine, not by the image
                     raise
                 log.warning("evaluation failed", who=slot.client, error=redact_urls(str(e)))
                 failed = public_message(e, self.resources.site)
-                yield ClientResult(client=slot.client, failed=failed, unreadable=True)
+                results[slot.client] = ClientResult(client=slot.client, failed=failed, unreadable=True)
+                continue
+            if slot.client in self._owners.clients and self.setting.experiment.objective != "captions":
+                clients[slot.client] = found
+        with one_thread():
+            if first := next(iter(clients), None):
+                results[first] = pooled(results[first], list(clients.values()), self.setting.experiment.evaluate)
+            for slot in self._to_compare(clients):
+                results[slot.client] = self._compare(slot, results[slot.client], clients[slot.client])
+        yield from results.values()
 
     @one_thread()  # if other processes are busy, two threads that wait for each other take ten times as long as one
     def _train(self, slots: list[ClientSlot]) -> list[ClientResult]:
@@ -190,38 +202,67 @@ class ClientTask:
             payload_bytes=ref.size, encodes=label.encodes,
         )  # fmt: skip
 
-    def _evaluate(self, slot: ClientSlot) -> ClientResult:
+    def _evaluate(self, slot: ClientSlot) -> tuple[ClientResult, Evaluation]:
         owner = self._owner(slot)
         examples, encodes = self._examples(owner)
-        test = select(examples, owner.parts.test).to(self.device)
-        private, lost = self._read_private(slot)
+        private, metrics = self._read_private(slot)
         own = on_device(of_method(private), self.device)
         model = self._personal(own) if own else self._shared_model
         queries = getattr(model, "queries", None)  # of a black box
-        tail = _is_rare(test.y, examples.y[torch.from_numpy(owner.parts.train)])
-        found = _Evaluated(logits_of(model, test), test.y, tail)
-        metrics = {"accuracy": found.accuracy, "examples": float(len(test))}
-        metrics |= {"tail": found.tail_accuracy, "tail_examples": float(tail.sum())}
-        val = select(examples, owner.parts.val).to(self.device)
-        if len(val):
-            metrics["validation"] = accuracy(model, val)
+        test, val = (self._score(model, select(examples, part)) for part in (owner.parts.test, owner.parts.val))
         if queries is not None:
             metrics["queries"] = float(model.queries - queries)
-        encodes += images_used(test.x)  # also counts the validation images
+        encodes += images_used(examples.x)
         before = None
-        if self.task.base == 0:
+        if self._measures_zero_shot:
             features, more = self.resources.examples(self.setting, owner)
             encodes += more
-            zero_shot = Cosine(self.setting.texts, self.setting.scale)
-            logits = logits_of(zero_shot, select(features, owner.parts.test).to(self.device))
-            before = _Evaluated(logits, test.y, tail)
-            metrics |= {"zero_shot": before.accuracy, "tail_zero_shot": before.tail_accuracy}
+            before = self._score(Cosine(self.setting.texts, self.setting.scale), select(features, owner.parts.test))
+        found = Evaluation(owner, examples.y[torch.from_numpy(owner.parts.train)], val, test, before)
         counted = self.setting.experiment.evaluate.per_class
-        return ClientResult(
-            client=slot.client, metrics=_finite(metrics) | lost, encodes=encodes,
-            predictions=found.predictions if counted else None,
+        result = ClientResult(
+            client=slot.client, metrics=_finite(found.metrics()) | metrics, encodes=encodes,
+            predictions=test.predictions if counted else None,
             zero_shot_predictions=before.predictions if counted and before else None,
         )  # fmt: skip
+        return result, found
+
+    def _score(self, model: nn.Module, examples: Examples) -> Scored:
+        return Scored(logits_of(model, examples.to(self.device)).cpu(), examples.y)
+
+    def _to_compare(self, clients: dict[str, Evaluation]) -> list[ClientSlot]:
+        """The clients that fit a model of their own in this task."""
+        spec = self.setting.experiment.evaluate
+        if not (self._may_be_last and (spec.alone or spec.personal)):
+            return []
+        slots = [slot for slot in self.task.clients if slot.client in clients and len(clients[slot.client].train)]
+        if spec.personal or len(slots) <= MOST_COMPARED:
+            return slots
+        return Random(self.task.seed).sample(slots, MOST_COMPARED)
+
+    def _compare(self, slot: ClientSlot, result: ClientResult, found: Evaluation) -> ClientResult:
+        """The result with the baselines and the personal model, unless they would make the whole task overdue."""
+        features, _ = self.resources.examples(self.setting, found.owner)
+        until = math.inf if self.blobs.files else self.blobs.retry_until  # a run in one process has a virtual clock
+        try:
+            compared = compare(found, features, self.setting, cached=self.method.traits.cached, until=until)
+        except OutOfTime:
+            return result.model_copy(update={"metrics": result.metrics | {"alone_overdue": 1.0}})
+        personal = self.private.write(self.task.run, slot, compared.personal)
+        more = {"baselines": compared.baselines, "personal_predictions": compared.predictions, "private": personal}
+        return result.model_copy(update=more)
+
+    @property
+    def _may_be_last(self) -> bool:
+        """Whether the run may end with this version. One that can stop early decides that after the evaluation."""
+        experiment, version = self.setting.experiment, self.task.base
+        may_stop = version > 0 and bool(experiment.evaluate.patience or experiment.privacy)
+        return may_stop or version >= experiment.rounds.versions or not self.method.traits.trains
+
+    @property
+    def _measures_zero_shot(self) -> bool:
+        """At the start, and again at the end for sites that have joined in between."""
+        return self.task.base == 0 or self._may_be_last
 
     @property
     def device(self) -> torch.device:
@@ -274,38 +315,6 @@ class _Ready:
     private: Tensors
     metrics: dict[str, float]
     encodes: int
-
-
-@dataclass(frozen=True)
-class _Evaluated:
-    """What a model makes of test images. logits: (N, classes). y, tail: (N,), classes, and whether they are rare."""
-
-    logits: torch.Tensor
-    y: torch.Tensor
-    tail: torch.Tensor
-
-    @property
-    def accuracy(self) -> float:
-        return float(self._right.mean())
-
-    @property
-    def tail_accuracy(self) -> float:
-        return float(self._right[self.tail].mean())
-
-    @property
-    def predictions(self) -> Predictions:
-        return count_predictions(self.logits, self.y)
-
-    @cached_property
-    def _right(self) -> torch.Tensor:
-        return is_right(self.logits, self.y).float()
-
-
-def _is_rare(test: torch.Tensor, train: torch.Tensor) -> torch.Tensor:
-    """Of each test image, whether its class is rare in training. None is if images have no single class."""
-    if test.dim() > 1:
-        return test.new_zeros(len(test), dtype=torch.bool)
-    return torch.isin(test, rare_classes(train).to(test.device))
 
 
 def _finite(metrics: dict[str, float]) -> dict[str, float]:

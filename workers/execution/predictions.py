@@ -1,52 +1,87 @@
 """Counts what a model predicts for test images, class by class, and how well its probabilities rank them."""
 
+import math
+from collections import Counter
+
 import torch
+from torch.nn import functional
 
 from quorate.schemas.class_scores import LabelCounts, Predictions, Retrieval
+from quorate.schemas.histograms import REACH, Histogram, resolution
 from quorate.workers.objectives import log_odds, retrieval_ranks
 
-COMPARISONS = 2**24
-"""Pairs of images that are compared at the same time, to limit the memory."""
+COMPARISONS = 2**22
+"""Logits that are put into bins at the same time, to limit the memory."""
 
 
-def count_predictions(logits: torch.Tensor, y: torch.Tensor) -> Predictions:
+def count_predictions(logits: torch.Tensor, y: torch.Tensor, *, with_histograms: bool = True) -> Predictions:
     """The predictions for images as counts. logits: float32 (N, classes). y: as in `Examples`."""
     if not len(y):
         return Predictions()
+    if y.is_floating_point():
+        return _of_captions(logits, y)
+    logits, y = logits.cpu(), y.cpu()
+    odds, has = _one_vs_rest(logits, y)
+    auc, bins = _auc(odds, has), histograms(logits, y) if with_histograms else {}
     if y.dim() > 1:
-        return _of_labels(log_odds(logits).cpu(), y.cpu()) if y.dtype == torch.bool else _of_captions(logits, y)
-    classes = logits.shape[1]
-    counts = torch.bincount(y * classes + logits.argmax(dim=1))
-    cells = [(*divmod(i, classes), n) for i, n in enumerate(counts.tolist()) if n]
-    return Predictions(cells=tuple(cells), auc=_auc(logits, y))
+        return Predictions(images=len(y), labels=_of_labels(odds, has), auc=auc, histograms=bins)
+    cells = sorted(Counter(zip(y.tolist(), logits.argmax(dim=1).tolist(), strict=True)).items())
+    return Predictions(cells=tuple((*cell, n) for cell, n in cells), auc=auc, histograms=bins)
 
 
-def _auc(logits: torch.Tensor, y: torch.Tensor) -> dict[int, float]:
-    """The one-vs-rest AUC of each class that some images have and others do not, rounded to four digits.
+def histograms(logits: torch.Tensor, y: torch.Tensor) -> dict[int, Histogram]:
+    """The histogram of each class, also of those that no image has. The tensors are on the CPU."""
+    classes = (logits if y.dim() == 1 else y).shape[1]
+    steps, rows = resolution(classes), max(1, COMPARISONS // classes)
+    counts = torch.zeros(classes, 2, 2 * REACH * steps + 1, dtype=torch.int64)
+    for part in zip(torch.split(logits, rows), torch.split(y, rows), strict=True):
+        odds, has = _one_vs_rest(*part)
+        bins = (odds.asinh().clamp(-REACH, REACH) * steps).ceil().long() + REACH * steps
+        counts.index_put_((torch.arange(classes), has.long(), bins), torch.tensor(1), accumulate=True)
+
+    def filled(row: torch.Tensor) -> dict[int, int]:
+        at = row.nonzero()[:, 0]
+        return dict(zip((at - REACH * steps).tolist(), row[at].tolist(), strict=True))
+
+    return {c: Histogram(own=filled(own), others=filled(others)) for c, (others, own) in enumerate(counts)}
+
+
+def _one_vs_rest(logits: torch.Tensor, y: torch.Tensor) -> tuple[torch.Tensor, torch.Tensor]:
+    """For each image and class its log-odds, and whether the image has it: float64 and bool (N, K).
+
+    Log-odds rank images as probabilities do, but those of a confident model are all rounded to 1.
+    """
+    logits = logits.nan_to_num().double()
+    if y.dim() > 1:
+        return log_odds(logits), y
+    top, likeliest = logits.max(dim=1, keepdim=True)
+    logits = logits - top
+    rest = logits.scatter(1, likeliest, -math.inf)
+    odds = logits - (rest.exp().sum(dim=1, keepdim=True) - rest.exp()).log1p()
+    odds = odds.scatter(1, likeliest, -rest.logsumexp(dim=1, keepdim=True))
+    return odds, functional.one_hot(y, logits.shape[1]).bool()
+
+
+def _auc(odds: torch.Tensor, has: torch.Tensor) -> dict[int, float]:
+    """The AUC of each class that some images have and others do not, rounded to four digits.
 
     It is the Mann-Whitney statistic: of all pairs of an image of the class and another image, the share in which the
-    first has the higher probability for the class. Equal probabilities count as half a pair (Hanley and McNeil, The
-    meaning and use of the area under a ROC curve, 1982).
+    first has the higher odds. Equal odds count as half a pair (Hanley and McNeil, The meaning and use of the area under
+    a ROC curve, 1982).
     """
-    probabilities = logits.softmax(dim=1)
-    images = torch.bincount(y, minlength=logits.shape[1]).double()
-    wins = torch.zeros_like(images)
-    step = max(1, COMPARISONS // len(y))
-    for start in range(0, len(y), step):
-        of = y[start : start + step]  # the classes for which the probabilities of all images are compared: (rows, N)
-        others = probabilities[:, of].T
-        own = probabilities[start : start + step].gather(1, of[:, None])
-        higher = (own > others).double() + (own == others).double() / 2
-        wins.index_add_(0, of, (higher * (of[:, None] != y)).sum(dim=1))
-    compared = images * (len(y) - images)
-    known = compared.nonzero()[:, 0]
-    return dict(zip(known.tolist(), (wins / compared)[known].round(decimals=4).tolist(), strict=True))
+    pairs = has.sum(dim=0) * (~has).sum(dim=0)
+    known = pairs.nonzero()[:, 0]
+    odds, has = odds.T[known].contiguous(), has.T[known]
+    others = odds.masked_fill(has, math.inf).sort().values
+    half_wins = torch.searchsorted(others, odds) + torch.searchsorted(others, odds, right=True)
+    auc = (half_wins * has).sum(dim=1).double() / (2 * pairs[known])
+    return dict(zip(known.tolist(), auc.round(decimals=4).tolist(), strict=True))
 
 
-def _of_labels(odds: torch.Tensor, y: torch.Tensor) -> Predictions:
-    """Each class is a binary decision. odds: float32 (N, K), log-odds. y: bool (N, K)."""
-    labels, auc = {}, {}
-    for c, (scores, has) in enumerate(zip(odds.nan_to_num().T, y.T, strict=True)):
+def _of_labels(odds: torch.Tensor, y: torch.Tensor) -> dict[int, LabelCounts]:
+    """Each class is a binary decision. odds: (N, K), log-odds. y: bool (N, K)."""
+    labels = {}
+    for c, (scores, has) in enumerate(zip(odds.T, y.T, strict=True)):
         own, others = scores[has].sort().values, scores[~has].sort().values
         below = torch.searchsorted(others, own)
         hits = len(own) - torch.searchsorted(own, own)  # with each image of the class as the threshold
@@ -54,10 +89,7 @@ def _of_labels(odds: torch.Tensor, y: torch.Tensor) -> Predictions:
         taken, right = int((scores > 0).sum()), int((own > 0).sum())
         if len(own) or taken:
             labels[c] = LabelCounts(images=len(own), taken=taken, right=right, average_precision=round(precision, 4))
-        if len(own) and len(others):
-            wins = int((below + torch.searchsorted(others, own, right=True)).sum()) / 2
-            auc[c] = round(wins / len(own) / len(others), 4)
-    return Predictions(images=len(y), labels=labels, auc=auc)
+    return labels
 
 
 def _of_captions(logits: torch.Tensor, y: torch.Tensor) -> Predictions:

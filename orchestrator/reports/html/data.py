@@ -118,7 +118,7 @@ def page_data(timeline: RunTimeline, events: Sequence[Event]) -> PageData:
         classes=evaluations.class_scores(latest or 0),
         confusion=evaluations.confusion(latest or 0),
         scores=evaluations.scores(latest or 0),
-        zero_shot_scores=evaluations.zero_shot_scores(),
+        zero_shot_scores=evaluations.zero_shot_scores(latest or 0),
         clients=tuple(_clients(events, evaluations, accuracy)),
         curves=curves(lambda v: v.clients),
         domains=curves(lambda v: v.domains),

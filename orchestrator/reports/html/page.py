@@ -19,8 +19,8 @@ from quorate.orchestrator.reports.html.confusion import matrix, taken_for
 from quorate.orchestrator.reports.html.data import PageData
 from quorate.orchestrator.reports.html.pictures import Picture
 from quorate.orchestrator.reports.plain_text import round_notes
+from quorate.orchestrator.reports.verdict import points, verdicts
 from quorate.schemas.class_scores import ranking_scores, weakest_first
-from quorate.schemas.evaluations import mean
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.objective import ACCURACY
 
@@ -41,7 +41,7 @@ def template(name: str) -> Template:
         trim_blocks=True, lstrip_blocks=True,
     )  # fmt: skip
     environment.filters |= {name: getattr(formatting, name) for name in ("percent", "plain", "share", "size")}
-    environment.filters |= {"seconds": _seconds, "moment": _moment}
+    environment.filters |= {"seconds": _seconds, "moment": _moment, "points": points}
     return environment.get_template(name)
 
 
@@ -61,6 +61,8 @@ def render(data: PageData, pictures: Sequence[Picture] = ()) -> str:
         clients=sorted(data.clients, key=lambda c: (-abs((c.weight or 0) - (c.data or 0)), c.name))[:ROWS],
         rounds=[(r, round_notes(r.model_copy(update={"counted": ()}), NOTE_LENGTH)) for r in rounds],
         scores=_scores(data),
+        verdicts=list(verdicts(data.timeline.report)) if data.timeline.report else [],
+        most_rows=ROWS,
         meaning=ACCURACY.get(experiment.get("objective"), ""),
         matrix=matrix(data.classes, data.confusion) if data.confusion else None,
         taken_for=taken_for(data.classes, data.confusion),
@@ -72,9 +74,8 @@ def render(data: PageData, pictures: Sequence[Picture] = ()) -> str:
 def _scores(data: PageData) -> Iterator[tuple[str, float | None, float | None]]:
     """The scores at the top of the page: their names, and their values before the training and after it."""
     accuracy = data.accuracy
-    zero_shot = [a for a in accuracy.zero_shot.values() if a is not None]
-    yield "accuracy, mean", mean(zero_shot), accuracy.mean
-    yield "accuracy, worst client", min(zero_shot, default=None), accuracy.worst
+    yield "accuracy, mean", *accuracy.change()
+    yield "accuracy, worst client", *accuracy.change(min)
     for name, value in ranking_scores(data.scores).items():
         yield name, ranking_scores(data.zero_shot_scores).get(name), value
     if data.classes:

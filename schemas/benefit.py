@@ -1,0 +1,77 @@
+"""What an owner gains by joining: its test accuracy with the federation's model, beside what it has without."""
+
+from collections.abc import Iterable, Mapping, Sequence
+from math import sqrt
+from statistics import fmean
+
+from pydantic import Field
+
+from quorate.schemas.base import Frozen, Label, Name
+from quorate.schemas.class_scores import Share
+
+Z = 1.96
+"""The normal quantile of a 95 % interval."""
+
+
+class _Accuracies(Frozen):
+    zero_shot: Share = Field(description="the frozen backbone, 0 to 1")
+    commonest: Share | None = Field(None, description="always naming the owner's commonest training class, 0 to 1")
+    alone: Share = Field(description="logistic regression on the owner's own images, 0 to 1")
+    joint: Share = Field(description="the model that the method has trained, 0 to 1")
+    personal: Share | None = Field(None, description="with `evaluate.personal`: that model, adapted, 0 to 1")
+
+    @property
+    def federation(self) -> float:
+        """The accuracy of the model that the owner gets by joining."""
+        return self.joint if self.personal is None else self.personal
+
+
+class Baselines(_Accuracies):
+    """What an owner reports: accuracies on the same test images.
+
+    variance: of federation minus alone, as in McNemar's test: the sum of the squared weights of the images that only
+    one of the two gets right. The weights of all images add up to 1.
+    """
+
+    variance: Share
+
+
+class Gain(_Accuracies):
+    """The accuracies of one owner, or their means over the owners."""
+
+    gain: float = Field(description="personal, or else joint, minus alone, -1 to 1")
+    margin: float = Field(description="half the width of the 95 % interval of the gain, as a share")
+
+    @classmethod
+    def of(cls, owners: Sequence[Baselines], images: float) -> "Gain":
+        """The mean over owners with so many test images in all.
+
+        Two more images on which the models differ keep the interval from vanishing if there are none.
+        """
+        means = {name: _mean(getattr(owner, name) for owner in owners) for name in _Accuracies.model_fields}
+        variance = sum(owner.variance for owner in owners) / len(owners) ** 2 + 2 / max(1.0, images) ** 2
+        gain = round(fmean(owner.federation - owner.alone for owner in owners), 6)
+        return cls.model_validate(means | {"gain": gain, "margin": Z * sqrt(variance)})
+
+
+class Benefit(Frozen):
+    """The federation against each owner alone."""
+
+    balanced: bool = Field(False, description="whether all classes of an owner count the same in these accuracies")
+    mean: Gain
+    clients: dict[Name, Gain]
+    never_found: tuple[Label, ...] = Field((), description="classes of which no personal model finds a test image")
+
+
+def gains(owners: Mapping[str, Baselines], images: Mapping[str, float]) -> tuple[Gain, dict[str, Gain]]:
+    """The mean gain, and that of each owner, sorted by name. images: their numbers of test images."""
+    names = sorted(owners)
+    mean = Gain.of([owners[name] for name in names], sum(images.get(name, 0) for name in names))
+    return mean, {name: Gain.of([owners[name]], images.get(name, 0)) for name in names}
+
+
+def _mean(values: Iterable[float | None]) -> float | None:
+    """None if any value is unknown, so that all means are over the same owners."""
+    listed = list(values)
+    known = [value for value in listed if value is not None]
+    return fmean(known) if len(known) == len(listed) else None

@@ -1,0 +1,147 @@
+"""The model that an owner can have without a federation: logistic regression on its own frozen features.
+
+Everything here is on the CPU and needs no random numbers. Scores are logits, or with several labels log-odds.
+"""
+
+import math
+import time
+from dataclasses import dataclass
+
+import torch
+from torch.nn import functional
+
+from quorate.workers.method import Examples
+from quorate.workers.rare_classes import balanced_weights
+
+CANDIDATES = tuple((penalty, prior) for prior in (1.0, 0.0) for penalty in (0.03, 0.003, 0.0003, 0.3, 3.0))
+"""The L2 penalty, relative to the variance of the features, and the weight of the zero-shot head that it pulls to.
+An owner without validation images takes the first."""
+
+BIAS_INPUT = 1.0
+"""The constant feature whose weight is the bias. Its penalty keeps the scores of absent classes finite."""
+
+STEPS, TOLERANCE = 40, 1e-3
+"""The solver stops after so many steps, or when a step lowers the loss by less than this share of the penalty."""
+
+LONGEST_STEP = 4.0
+"""The most that a score may change in one step. Where the loss is flat, Newton's step is far too long."""
+
+
+class OutOfTime(Exception):
+    """The model could not be fitted before the task is due."""
+
+
+@dataclass(frozen=True)
+class Head:
+    """A linear head on unit features, or a stack of them. weight: float32 (..., K, D). bias: (..., K)."""
+
+    weight: torch.Tensor
+    bias: torch.Tensor
+
+    def __call__(self, x: torch.Tensor) -> torch.Tensor:
+        """Raw features (N, D) -> scores (..., N, K)."""
+        return functional.normalize(x, dim=1) @ self.weight.mT + self.bias.unsqueeze(-2)
+
+
+@dataclass(frozen=True)
+class OwnModel:
+    """head: fitted on training and validation images. validation: scores (N, K) of a fit that has not seen these."""
+
+    head: Head
+    validation: torch.Tensor
+
+
+def fit_alone(
+    train: Examples, val: Examples, zero_shot: torch.Tensor, *, balanced: bool = False, until: float = math.inf
+) -> OwnModel:
+    """Choose the candidate with the best Brier score on the validation images, and fit it again with them.
+
+    zero_shot: the weight (K, D) of the zero-shot head. balanced: all classes count the same.
+    Raises OutOfTime when `time.monotonic` passes `until`.
+    """
+    candidates, validation = torch.tensor(CANDIDATES), torch.zeros(0, len(zero_shot))
+    best = 0
+    if len(val):
+        scores = _fit(train, zero_shot, candidates, balanced, until)(val.x)
+        best = int(brier(scores, val.y, balanced).argmin())
+        validation = scores[best]
+    both = Examples(torch.cat([train.x, val.x]), torch.cat([train.y, val.y]))
+    heads = _fit(both, zero_shot, candidates[best : best + 1], balanced, until)
+    return OwnModel(Head(heads.weight[0], heads.bias[0]), validation)
+
+
+def brier(scores: torch.Tensor, y: torch.Tensor, balanced: bool) -> torch.Tensor:
+    """The squared error of the probabilities, summed over images and classes: scores (..., N, K) -> (...)."""
+    errors = _probabilities(scores, y) - indicators(y, scores.shape[-1])
+    return errors.square().sum(dim=-1) @ image_weights(y, balanced)
+
+
+def indicators(y: torch.Tensor, classes: int) -> torch.Tensor:
+    """1 where an image has a class: float32 (N, K)."""
+    return (functional.one_hot(y, classes) if y.dim() == 1 else y).float()
+
+
+def image_weights(y: torch.Tensor, balanced: bool) -> torch.Tensor:
+    """How much each image counts: float32 (N,), with mean 1."""
+    return len(y) * balanced_weights(y).float() if balanced else torch.ones(len(y))
+
+
+def _probabilities(scores: torch.Tensor, y: torch.Tensor) -> torch.Tensor:
+    return scores.softmax(dim=-1) if y.dim() == 1 else scores.sigmoid()
+
+
+def _fit(examples: Examples, zero_shot: torch.Tensor, candidates: torch.Tensor, balanced: bool, until: float) -> Head:
+    """A head for each candidate, solved along the principal axes of the images: few images have few of them."""
+    x = functional.normalize(examples.x, dim=1)
+    centre = x.mean(dim=0)
+    spread = (x - centre).square().sum(dim=1).mean().sqrt().clamp(min=0.01)
+    axes = _principal_axes(x - centre) / spread
+    inputs = functional.pad((x - centre) @ axes.T, (0, 1), value=BIAS_INPUT)
+    penalty, prior = candidates.T[:, :, None, None]
+    start = prior * (x @ zero_shot.T)
+    solved = _solve(inputs, start, examples.y, image_weights(examples.y, balanced)[:, None], penalty, until=until)
+    learned = solved[:, :-1].mT @ axes
+    return Head(prior * zero_shot + learned, BIAS_INPUT * solved[:, -1] - learned @ centre)
+
+
+def _principal_axes(x: torch.Tensor) -> torch.Tensor:
+    """(N, D) -> orthonormal rows (min(N, D), D)."""
+    if len(x) > x.shape[1]:
+        x = x.T @ x
+    axes: torch.Tensor = torch.linalg.svd(x.double().T, full_matrices=False).U.T
+    return axes.float()
+
+
+def _solve(
+    inputs: torch.Tensor, scores: torch.Tensor, y: torch.Tensor, weights: torch.Tensor, penalty: torch.Tensor,
+    *, until: float,
+) -> torch.Tensor:  # fmt: skip
+    """The w (C, R, K) that minimises cross-entropy(scores + inputs @ w) + penalty |w|² / 2, for C candidates at once.
+
+    Preconditioned conjugate gradients (Polak-Ribière), with one Newton step along each direction.
+    inputs: (N, R), with orthogonal columns. scores: (C, N, K). weights: (N, 1). penalty: (C, 1, 1).
+    """
+    targets, energy = indicators(y, scores.shape[-1]), inputs.square().sum(dim=0)[:, None]
+    w = direction = previous = scores.new_zeros(len(scores), inputs.shape[1], scores.shape[-1])
+    norm = torch.ones_like(penalty)
+    for _ in range(STEPS):
+        if time.monotonic() > until:
+            raise OutOfTime
+        p = _probabilities(scores, y)
+        gradient = inputs.T @ (weights * (p - targets)) + penalty * w
+        scaled = gradient / (energy * (0.1 / scores.shape[-1]) + penalty)
+        momentum = (_dot(scaled, gradient - previous) / norm).clamp(min=0)
+        direction, previous, norm = scaled + momentum * direction, gradient, _dot(scaled, gradient) + 1e-20
+        change, slope = inputs @ direction, _dot(direction, gradient)
+        expected = (p * change).sum(dim=-1, keepdim=True) if y.dim() == 1 else p * change
+        curvature = _dot(weights * p * change, change - expected).clamp(min=0) + penalty * _dot(direction, direction)
+        longest = LONGEST_STEP / change.abs().amax(dim=(1, 2), keepdim=True)
+        step = (slope / (curvature + 1e-20)).clamp(-longest, longest)
+        w, scores = w - step * direction, scores - step * change
+        if (step * slope <= TOLERANCE * (penalty * _dot(w, w) + TOLERANCE)).all():
+            break
+    return w
+
+
+def _dot(a: torch.Tensor, b: torch.Tensor) -> torch.Tensor:
+    return (a * b).sum(dim=(1, 2), keepdim=True)
