@@ -21,7 +21,7 @@ from quorate.orchestrator.experiment.loader import normalised
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.monitoring.broadcast import Broadcast
 from quorate.orchestrator.reports import summary
-from quorate.orchestrator.storage import keys, more_versions
+from quorate.orchestrator.storage import keys, more_versions, personal_models
 from quorate.orchestrator.storage.cleanup import sweep
 from quorate.orchestrator.storage.commits import LARGEST_EXPERIMENT, Commits
 from quorate.orchestrator.storage.lease import Lease, LeasedBlobs
@@ -41,7 +41,7 @@ from quorate.schemas.errors import (
     StoreError,
 )
 from quorate.schemas.evaluations import Evaluations
-from quorate.schemas.experiment import Experiment, StoredExperiment
+from quorate.schemas.experiment import Experiment, Setting, StoredExperiment
 from quorate.schemas.messages import OWN
 from quorate.schemas.run_records import Commit, Event, Final
 from quorate.schemas.validation_errors import main_error
@@ -192,7 +192,10 @@ def outcome(commits: Commits) -> Outcome:
     models = commit.models[commit.version] if commit else {}
     tensors = {group: commits.get_model(blob) for group, blob in models.items()}
     sha256 = fingerprint(flatten_groups(tensors)) if tensors else None
-    return Outcome(summary.build_report(commits.run, events, sha256), events, tensors, commit, _best(commits))
+    report = summary.build_report(commits.run, events, sha256)
+    personal = personal_models.read_stored(commits.blobs, events, report)
+    split = Setting.model_validate_json(commits.blobs.get(commit.setting)).split if commit else None
+    return Outcome(report, events, tensors, commit, _best(commits), personal=personal, split=split)
 
 
 def _best(commits: Commits) -> Version | None:
