@@ -497,7 +497,7 @@ def test_a_path_from_home_is_the_users(write: Any, monkeypatch: pytest.MonkeyPat
         ("data.name=shape", "did you mean 'shapes'?"),
         ("data.partition={name: by_domian}", "did you mean 'by_domain'?"),
         ("model.backbone.name=tinny", "did you mean 'tiny'?"),
-        ("model=ViT-B-32", "a CLIP of open_clip is model: {backbone: {name: open_clip, params: {model: ViT-B-32, "),
+        ("model=ViT-B-32", "a published CLIP is model: {backbone: "),
         ("simulate.latency.name=log_normal", "did you mean 'lognormal'?"),
         ("transforms=[{name: clib}]", "did you mean 'clip'?"),
         ("method.params={presett: paper}", "fedclip: unknown key 'presett', did you mean 'preset'?"),
