@@ -15,8 +15,8 @@ from quorate.schemas.class_scores import Predictions
 from quorate.schemas.privacy import Protection
 from quorate.schemas.splits import SplitChanges, SplitRecord
 
-Kind = Literal["describe", "init", "train", "evaluate", "merge"]
-STARTING = ("describe", "init")
+Kind = Literal["describe", "init", "encode", "train", "evaluate", "merge"]
+STARTING = ("describe", "init", "encode")
 """The kinds of tasks that precede version 0."""
 ALL = "all"
 """The group of all clients, unless the method forms groups."""
