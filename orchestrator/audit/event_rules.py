@@ -179,8 +179,8 @@ class History:
 
     def _rejected(self, event: Event) -> None:
         key = _key(event)
-        if event.facts["reason"] == "moved" and (update := self.pending.pop(key, None)):
-            self._set_fate(key, "rejected")  # accepted in a group that a merge has ended
+        if event.facts["reason"] in ("moved", "first update") and (update := self.pending.pop(key, None)):
+            self._set_fate(key, "rejected")  # accepted, but its group or the joint start has ended
             self.voided |= {key[1]} if update.at == self.version - 1 else set()
         elif key in self.fates or key[0] not in self.tasks:  # a client that the task did not ask has no effect
             self._becomes(key, "rejected")

@@ -6,7 +6,7 @@ Reads the object store; sends nothing and decides nothing about rounds.
 from collections.abc import Collection
 from math import inf
 
-from quorate.orchestrator.engine import validation
+from quorate.orchestrator.engine import increments, validation
 from quorate.orchestrator.engine.events import record_answered, record_lost
 from quorate.orchestrator.engine.protected_rounds import ProtectedRounds
 from quorate.orchestrator.engine.run_state import RunState
@@ -145,10 +145,11 @@ class Admission:
 
     def _take_update(self, task: OpenTask, result: ClientResult, at: float) -> None:
         state, model = self.state, self.state.model.tensors.get(task.group, {})
-        form = self.plan.method.form(model) if model else model
+        form = increments.update_form(self.plan.method, model, is_first=result.client not in task.private)
         checked = self._check(task, result, form)
-        if not isinstance(checked, Rejected) and (problem := self.plan.method.implausible(checked, model)):
-            checked = Rejected(reason="implausible", detail=problem)
+        if not self.protected and not isinstance(checked, Rejected):
+            problem = self.plan.method.implausible(checked, model)
+            checked = Rejected(reason="implausible", detail=problem) if problem else checked
         facts: dict[str, object] = {"task": task.task_id, "base": task.base, "group": task.group}
         facts["bytes"] = self._update_bytes(task, result, form)
         if isinstance(checked, Rejected):
@@ -173,6 +174,13 @@ class Admission:
             return Rejected(reason="moved", detail=f"{result.client} is not in {task.group} any more")
         if state.lag(task) > spec.max_staleness:
             return Rejected(reason="too stale", detail=f"lags more than {spec.max_staleness} versions")
+        return self._read(task, result, form)
+
+    def _read(self, task: OpenTask, result: ClientResult, form: Tensors) -> Tensors | Rejected:
+        """The decoded update of a client that has answered in time, or why it does not count."""
+        state, spec = self.state, self.plan.experiment.rounds
+        if self.plan.method.traits.incremental and (rejected := increments.rejection(state, task, result)):
+            return rejected
         run, blobs, codec = self.commits.run, self.commits.blobs, self.codec
         if self.protected:
             return self.protected.admit(result, task, form)

@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterable
 
 from quorate.infra.runtime import Runtime
 from quorate.orchestrator.engine.events import adapters, record_lost, site_facts
+from quorate.orchestrator.engine.increments import warn_of_latecomers
 from quorate.orchestrator.engine.publisher import Publisher
 from quorate.orchestrator.engine.refinement import Refinement
 from quorate.orchestrator.engine.run_state import RunState
@@ -181,6 +182,7 @@ class DecisionLog:
         named = adapters(self.versions.plan.method, decision.description.clients)
         facts = site_facts(decision.site, decision.description) | named
         self.state.journal.record("joined", at, state.version, **facts)
+        warn_of_latecomers(state, decision.description.clients, at)
 
     def _commit(self, closed: Closed, at: float, refined: State | None = None) -> None:
         self.versions.commit(closed, at, refined)

@@ -11,6 +11,7 @@ from statistics import fmean
 import torch
 
 from quorate.infra.runtime import Runtime
+from quorate.orchestrator.engine.increments import update_form
 from quorate.orchestrator.engine.run_state import RunState
 from quorate.orchestrator.engine.update_checks import admit
 from quorate.orchestrator.experiment.plan import Plan
@@ -26,6 +27,7 @@ from quorate.schemas.privacy import Protection
 from quorate.schemas.run_records import Accepted, OpenTask
 from quorate.workers.method import State
 from quorate.workers.pipeline import Codec
+from quorate.workers.privacy import fixed_point
 from quorate.workers.tensors import Tensors, size
 
 MAX_SKIPPED = 5
@@ -42,7 +44,7 @@ class ProtectedRounds:
         self.codec: Codec = MaskedCodec() if masked else plan.codec
         self.dtype = torch.int32 if masked else torch.float32
         self.blobs, self.skipped = runtime.blobs, 0
-        state.once_per_version = True
+        state.once_per_version, state.joint_start = True, bool(plan.method.traits.once)
         state.max_updates = self.budget.participations if self.budget else None
 
     def protection(self) -> Protection:
@@ -58,17 +60,14 @@ class ProtectedRounds:
             return Rejected(reason="counted", detail=f"{client} has an update in this version")
         if result.weight != 1:
             return Rejected(reason="weight", detail=f"{result.weight}, but all protected updates weigh 1")
-        form = self.mechanism.sent_form(form)
+        form = self.mechanism.sent_form(self._widened(form))
         sent = admit(result, task, self.lease.run, form=form, blobs=self.blobs, codec=self.codec, dtype=self.dtype)
         return sent if isinstance(sent, Rejected) else self.mechanism.rejection(client, task.task_id, sent) or sent
 
     def merge(self, counted: list[Accepted], read: Callable[[Accepted], Tensors]) -> State:
-        """The next model; the same one, with a warning, if the masks cannot be removed. Raises StoreError.
-
-        Single updates cannot be discounted for their staleness, so the step gets the mean of their discounts.
-        """
+        """The next model; the same one, with a warning, if the masks cannot be removed. Raises StoreError."""
         state, before, group = self.state, self.state.model, counted[0].group
-        form = self.plan.method.form(before.tensors[group])
+        form = self._widened(update_form(self.plan.method, before.tensors[group], is_first=not state.version))
         updates = ((a.client, a.task_id, read(a)) for a in counted)
         try:
             if self.mechanism.client_noise:
@@ -79,10 +78,21 @@ class ProtectedRounds:
             self._skip(e.message)
             return before
         self.skipped = 0
-        discount = fmean(state.spec.staleness.of(state.lag(a)) for a in counted)
-        step = {name: (discount * t).float() for name, t in mean.items()}
-        merged = self.plan.method.merge(before, {group: step}, state.spec.server_lr)
+        merged = self.plan.method.merge(before, {group: self._step(mean, counted)}, state.spec.server_lr)
         return replace(merged, server=merged.server | changed)
+
+    def _widened(self, form: Tensors) -> Tensors:
+        """The form under the masks, where each number of an incremental update has two parts."""
+        if not self.plan.method.traits.incremental:
+            return form
+        return {name: t.expand(2, *t.shape) for name, t in form.items()}
+
+    def _step(self, mean: Tensors, counted: list[Accepted]) -> Tensors:
+        """What the method merges. Single updates cannot be discounted, so the step gets the mean of their discounts."""
+        if self.plan.method.traits.incremental:
+            return {name: fixed_point.join(len(counted) * t) for name, t in mean.items()}
+        discount = fmean(self.state.spec.staleness.of(self.state.lag(a)) for a in counted)
+        return {name: (discount * t).float() for name, t in mean.items()}
 
     def _unmask_once(self, counted: list[Accepted]) -> None:
         """Record whose updates this version unmasks. Raises MaskRefused if it has unmasked others before.
@@ -100,8 +110,11 @@ class ProtectedRounds:
             raise MaskRefused("another sum was unmasked for it before a crash")
 
     def _skip(self, why: str) -> None:
-        """Warn of a version without a step. Raises AggregationError after too many in a row."""
+        """Warn of a version without a step. Raises AggregationError if the run cannot go on without it."""
         state, self.skipped = self.state, self.skipped + 1
+        if self.plan.method.traits.incremental:
+            hint = "the method needs every sum; the journal names the clients of this one"
+            raise AggregationError(f"version {state.version + 1} could not be unmasked: {why}", hint=hint)
         if self.skipped == MAX_SKIPPED:
             hint = "the journal names their clients; leave out a site that is in all of them"
             raise AggregationError(f"{MAX_SKIPPED} sums in a row could not be unmasked: {why}", hint=hint)

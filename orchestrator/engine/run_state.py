@@ -26,6 +26,7 @@ class RunState(TaskState):
 
     least: fewest clients whose updates the aggregator can work with.
     max_updates: the most accepted updates of a client in the run. once_per_version: and at most one in each version.
+    joint_start: version 1 waits for all clients, as long as it has retries, and only its clients go on (`increments`).
     commit: the last one; its descriptions also name the sites that have joined since.
     cursor: the last entry of the stream that was taken in.
     model: the tensors of the open version. model_blobs: where the models lie that tasks may start from, by version and
@@ -46,6 +47,7 @@ class RunState(TaskState):
     least: int = 1
     max_updates: int | None = None
     once_per_version: bool = False
+    joint_start: bool = False
     commit: Commit = field(init=False, repr=False, compare=False)
     cursor: str = field(default=START, compare=False)
     model: State = field(default_factory=lambda: State({}), repr=False, compare=False)
@@ -98,7 +100,11 @@ class RunState(TaskState):
             taken |= self.accepted_clients()
         if self.max_updates:
             taken.update(filter(self.is_exhausted, clients))
-        return [client for client in clients if client not in taken]
+        return [client for client in clients if client not in taken and not self.has_missed_start(client)]
+
+    def has_missed_start(self, client: str) -> bool:
+        """Whether a client may not train, because it has no update in version 1."""
+        return self.joint_start and self.version > 0 and client not in self.private
 
     def accepted_clients(self) -> set[str]:
         """Clients with an update that waits for its version."""
@@ -116,13 +122,15 @@ class RunState(TaskState):
     def progress(self, group: str = ALL) -> Progress:
         """The numbers that the round rule asks for."""
         current, accepted = self.rounds[group], [a for a in self.accepted.values() if a.group == group]
+        needs_all = self.joint_start and not self.version and current.retries < self.spec.retries
+        least = max(self.least, len(self.roster.sites)) if needs_all else self.least
         return Progress(
             accepted_at=tuple(sorted([a.at for a in accepted])),
             asked=current.asked,
             in_flight=self.clients_in_flight(group),
             opened_at=current.opened_at,
             next_expiry=self.open.next_due(),
-            clients_needed=max(0, self.least - len({a.client for a in accepted})),
+            clients_needed=max(0, least - len({a.client for a in accepted})),
         )
 
     def judged(self) -> Validation:
@@ -250,6 +258,14 @@ class RunState(TaskState):
         self.accepted = {key: a for key, a in self.accepted.items() if a.group in existing}
         self.rounds, self.roster = kept | new, roster
         return gone
+
+    def revoke_accepted(self) -> list[Accepted]:
+        """Remove and return the first updates that a closing has left over, with their private states."""
+        revoked, self.accepted = list(self.accepted.values()), {}
+        for a in revoked:
+            self.count((a.client,), rejected=1, late=-1)
+            del self.private[a.client]
+        return revoked
 
     def add_site(self, found: Description) -> None:
         """Let the clients of a site that joined after version 0 take part."""

@@ -6,7 +6,7 @@ Decides neither when a round closes nor what it counts (engine.round_rule, engin
 import time
 from collections import Counter
 
-from quorate.orchestrator.engine import validation
+from quorate.orchestrator.engine import increments, validation
 from quorate.orchestrator.engine.admission import Admission
 from quorate.orchestrator.engine.aggregation import Aggregation
 from quorate.orchestrator.engine.events import record_lost
@@ -76,6 +76,8 @@ class Versions:
         changed = self._changed_groups(closed, stored)
         self._record_closing(counted, closed, at, {"changed": sorted(changed), **waited})
         self._open_round(closed, stored, changed, at)
+        if state.joint_start and state.version == 1:
+            increments.end_joint_start(state, at)
         self._expire_stale_tasks(at)
         self._keep_models(stored)
         state.commit = self.commits.write(self._snapshot(counted, closed, at))

@@ -50,7 +50,8 @@ def privacy_warnings(plan: Plan) -> Iterator[str]:
 
 def _only_sums(plan: Plan, premise: str) -> Iterator[str]:
     e, selector = plan.experiment, plan.selector
-    if needs := _beyond_the_sum(plan.method):
+    needs = "" if plan.method.traits.incremental and not e.privacy else _beyond_the_sum(plan.method)
+    if needs:
         yield f"{premise}, but method {e.method.name} {needs}; use another method, such as fedclip or fedavg"
     if e.aggregator.name != "mean":
         yield f"{premise}, but aggregator {e.aggregator.name} looks at each update; use aggregator: mean"

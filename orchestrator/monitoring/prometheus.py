@@ -62,7 +62,7 @@ WITH_REASON = {
     "updates_rejected": (
         "absent", "corrupt", "counted", "dtypes", "implausible", "moved", "names", "no update", "norm", "not finite",
         "other client", "private state", "run over", "shapes", "too large", "too stale", "unreadable", "weight",
-        "key holder", "privacy budget",
+        "key holder", "privacy budget", "first update",
     ),
     "updates_lost": ("deadline", "too stale", "moved", "no result in the manifest", "attempts", "failed"),
     "tasks_resent": ("worker gone", "lost on the way", "asked anew", "infra", "grant"),

@@ -188,7 +188,8 @@ class ClientTask:
         codec, transforms = self._encoding
         if self.setting.experiment.is_protected:  # the loss and the weight would travel unprotected
             update = replace(update, weight=1.0, metrics={})
-            transforms = [*transforms, Protect(self.setting.experiment, self.task, ready.slot.client, self._enrolment)]
+            experiment, incremental = self.setting.experiment, self.method.traits.incremental
+            transforms = [*transforms, Protect(experiment, self.task, ready.slot.client, self._enrolment, incremental)]
         encoded = encode_update(ready.client, update, private=ready.private, codec=codec, transforms=transforms)
         private = self.private.write(self.task.run, ready.slot, encoded.private)
         encodes = ready.encodes + images_used(ready.client.train.x)

@@ -37,3 +37,14 @@ def dequantise(words: Words, max_value: float) -> torch.Tensor:
 def truncate(vector: torch.Tensor, max_value: float) -> torch.Tensor:
     """The vector rounded towards 0 to numbers that `quantise` keeps, so that its norm cannot grow."""
     return (vector * (LEVELS / max_value)).trunc() * (max_value / LEVELS)
+
+
+def split(tensor: torch.Tensor, max_value: float) -> torch.Tensor:
+    """A coarse and a fine part, stacked, for sums whose size is unknown. It allows values up to LEVELS * max_value."""
+    coarse = (tensor.double() / max_value).round() * max_value
+    return torch.stack([coarse / LEVELS, tensor - coarse])
+
+
+def join(parts: torch.Tensor) -> torch.Tensor:
+    """The numbers that `split` has split, or the sum of several."""
+    return parts[0] * LEVELS + parts[1]

@@ -22,18 +22,21 @@ MASKED, SEALED = "masked", "sealed_seed"
 class Protect(Transform):
     """The last transform of a client's update: clips it, adds the client's share of the noise, and masks it.
 
-    enrolment: from site.yaml.
+    enrolment: from site.yaml. incremental: the method's trait; its sums need twice the bits.
     """
 
     experiment: Experiment
     task: Task
     client: str
     enrolment: Enrolment | None = None
+    incremental: bool = False
 
     def on_client(self, tensors: Tensors, kept: Tensors, generator: torch.Generator) -> tuple[Tensors, Tensors]:
         """The tensors to send. The generator is not used, because its seed is public. Raises CodecError."""
         if not all(map(is_finite, tensors.values())):
             raise CodecError("the update is not finite", hint="lower the method's lr")
+        if self.incremental:
+            tensors = {name: fixed_point.split(t, max_value(self.experiment, 0)) for name, t in tensors.items()}
         if privacy := self.experiment.privacy:
             tensors = clipping.to_contribution(tensors, self._protection.clip, privacy.adaptive_clip)
         return self._masked(self._quantised(tensors)) if self.experiment.secure_aggregation else tensors, {}

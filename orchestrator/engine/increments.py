@@ -1,0 +1,51 @@
+"""Keeps the running sum of an `incremental` method equal to the sum of the shares that its clients remember.
+
+With secure aggregation all first updates must be in version 1. A later one would be the only update in its sum with
+the tensors that are sent once, so the masks would not hide them.
+"""
+
+from collections.abc import Iterable
+
+from quorate.orchestrator.engine.run_state import RunState
+from quorate.schemas.messages import ClientResult, Rejected
+from quorate.schemas.run_records import OpenTask
+from quorate.workers.method import Method
+from quorate.workers.tensors import Tensors
+
+TOO_LATE = Rejected(reason="first update", detail="after version 1 the masks of the others would not hide it")
+
+
+def update_form(method: Method, model: Tensors, *, is_first: bool) -> Tensors:
+    """The names and shapes of a client's first update, or of a later one."""
+    form = method.form(model) if model else model
+    return {name: t for name, t in form.items() if is_first or name not in method.traits.once}
+
+
+def rejection(state: RunState, task: OpenTask, result: ClientResult) -> Rejected | None:
+    """Why adding this change would put the sum out of step with its client, or None."""
+    if state.has_missed_start(result.client):
+        return TOO_LATE
+    if state.private.get(result.client) != task.private.get(result.client):
+        return Rejected(reason="counted", detail=f"another update of {result.client} has made this change")
+    if result.private is None or result.metrics.get("private_lost"):
+        return Rejected(reason="private state", detail="it is lost, so the client's earlier share stays in the sum")
+    return None
+
+
+def end_joint_start(state: RunState, at: float) -> None:
+    """Reject first updates that came while version 1 was being closed, and warn of the clients that it lacks."""
+    for a in state.revoke_accepted():
+        facts = {"task": a.task_id, "base": a.base, "group": a.group, "bytes": 0, **TOO_LATE.model_dump()}
+        state.journal.record("rejected", at, state.version, a.client, **facts)
+    warn_of_latecomers(state, state.roster.sites, at)
+
+
+def warn_of_latecomers(state: RunState, clients: Iterable[str], at: float) -> None:
+    """Record a warning if some of these clients can never train."""
+    if missing := sorted(filter(state.has_missed_start, clients)):
+        who = missing[0] + (f" and {len(missing) - 1} more" if missing[1:] else "")
+        reason = (
+            f"{who} missed version 1, and with secure aggregation this method takes no client later (start all sites "
+            "first, and raise rounds.in_flight, rounds.deadline_s or rounds.retries)"
+        )
+        state.journal.record("warned", at, state.version, reason=reason)

@@ -1,0 +1,111 @@
+"""`logistic` in whole runs: each change counts once, with late answers, crashes and masks."""
+
+import contextlib
+from collections import Counter
+
+import pytest
+import torch
+
+from quorate.infra.blobs import FileBlobs
+from quorate.orchestrator.experiment.loader import plan
+from quorate.orchestrator.storage.commits import Commits
+from quorate.schemas.errors import ConfigError
+from quorate.workers.privacy import fixed_point
+from tests.runs.here import Fuse, Killed, run, stopped
+from tests.runs.test_crash import operations, places
+from tests.runs.test_embedded import SYNC, events, small
+from tests.toys import paint
+
+UNEVEN = {"latency": {"name": "lognormal", "params": {"sigma": 0.2, "jitter": 1}}}
+AT_QUORUM = {"versions": 12, "quorum": 3, "floor": 2, "max_staleness": 4, "staleness": "constant"}
+
+
+@pytest.fixture(scope="module")
+def images(tmp_path_factory):
+    return paint(tmp_path_factory.mktemp("images"))
+
+
+def logistic(images, rounds, **changes):
+    return small(images, method={"name": "logistic"}, rounds=SYNC | rounds, evaluate={"every": 0}, **changes)
+
+
+def assert_sums_match_clients(root, clients=4):
+    """The last element of each row z is 1, so the last column of Z^T T is the sum of all targets."""
+    commits = Commits("r", FileBlobs(root / "blobs"))
+    last = commits.last()
+    sums, kept = commits.get_model(last.server), [commits.get_model(ref) for ref in last.private.values()]
+    targets = torch.cat([state["targets"] for state in kept]).double()
+    assert (len(kept), float(sums["gram"][-1])) == (clients, pytest.approx(len(targets)))
+    torch.testing.assert_close(sums["products"][..., -1], targets.sum(dim=0).T, atol=1e-3, rtol=0)
+    torch.testing.assert_close(sums["scores"].float(), sum(state["scores"] for state in kept), atol=1e-3, rtol=0)
+
+
+@pytest.mark.parametrize("masked", [False, True])
+def test_late_answers_count_and_a_change_that_is_sent_twice_counts_once(images, tmp_path, masked):
+    rounds = AT_QUORUM | {"versions": 20, "deadline_s": 1.5, "retries": 20}
+    outcome = run(logistic(images, rounds, simulate=UNEVEN, secure_aggregation=masked), tmp_path)
+    assert outcome.report.status == "finished" and events(outcome.events, "late")
+    assert any("has made this change" in e.facts["detail"] for e in events(outcome.events, "rejected"))
+    assert_sums_match_clients(tmp_path)
+
+
+def test_only_the_first_update_carries_the_moments(images, tmp_path):
+    sizes = {e.version: e.facts["bytes"] for e in events(run(logistic(images, {}), tmp_path).events, "accepted")}
+    assert sizes[0] - sizes[1] >= 4 * 17 * 18 // 2
+
+
+def test_masks_do_not_change_the_candidates(images, tmp_path):
+    plain, masked = (run(logistic(images, {}, secure_aggregation=m), tmp_path / str(m)) for m in (False, True))
+    torch.testing.assert_close(masked.tensors["all"]["candidates"], plain.tensors["all"]["candidates"], atol=0.01, rtol=0)
+
+
+def test_two_parts_carry_the_sums_of_one_image_and_of_a_million():
+    values = torch.tensor([1e-4, -0.3, 12.5, -8e6], dtype=torch.float64)
+    parts = fixed_point.split(values, 8.0)
+    assert parts.abs().max() <= 8
+    words = fixed_point.quantise(parts, 8.0)
+    torch.testing.assert_close(fixed_point.join(fixed_point.dequantise(3 * words, 8.0)), 3 * values, atol=2e-5, rtol=0)
+
+
+def test_with_masks_version_1_waits_for_all_and_later_ones_close_at_quorum(images, tmp_path):
+    made = logistic(images, AT_QUORUM | {"versions": 3}, simulate=UNEVEN, secure_aggregation=True)
+    assert [e.facts["counted"] for e in events(run(made, tmp_path).events, "closed")] == [4, 3, 3]
+
+
+def test_with_masks_no_first_update_is_unmasked_after_version_1(images, tmp_path):
+    made = logistic(images, AT_QUORUM | {"retries": 0}, simulate=UNEVEN, secure_aggregation=True)
+    outcome = run(made, tmp_path)
+    (late,) = [e.client for e in events(outcome.events, "rejected") if e.facts["reason"] == "first update"]
+    assert outcome.report.ledger[late].asked == 1
+    assert any(f"{late} missed version 1" in e.facts["reason"] for e in events(outcome.events, "warned"))
+    assert_sums_match_clients(tmp_path, clients=3)
+
+
+@pytest.mark.parametrize("masked", [False, True])
+def test_a_killed_run_ends_in_the_same_bytes(images, tmp_path, masked):
+    made = logistic(images, AT_QUORUM | {"versions": 3}, simulate=UNEVEN, secure_aggregation=masked)
+    count = operations(made, tmp_path / "whole")
+    expected = run(made, tmp_path / "whole").tensors
+    for place, after in places(count, 8):
+        with contextlib.suppress(Killed):
+            run(made, tmp_path / str(place), fuse=Fuse(place, after))
+        torch.testing.assert_close(run(made, tmp_path / str(place)).tensors, expected, atol=0, rtol=0)
+
+
+def test_a_client_that_has_lost_its_state_is_not_added_again(images, tmp_path):
+    made = logistic(images, {"floor": 3})
+    commits, first = stopped(made, tmp_path, 1)
+    before, ref = commits.get_model(first.server), first.private["flat-0"]
+    content = commits.blobs.get(ref)
+    commits.blobs.delete(ref.key)
+    _, second = stopped(made, tmp_path, 2)
+    assert torch.equal(commits.get_model(second.server)["gram"], before["gram"])
+    commits.blobs.put(ref.key, content)
+    rejected = events(run(made, tmp_path).events, "rejected")
+    assert Counter((e.client, e.facts["reason"]) for e in rejected) == {("flat-0", "private state"): 1}
+    assert_sums_match_clients(tmp_path)
+
+
+def test_differential_privacy_is_refused(images):
+    with pytest.raises(ConfigError, match="logistic needs exact statistics"):
+        plan(logistic(images, {}, privacy={"epsilon": 8}))
