@@ -6,6 +6,7 @@ The commits say how often each client has taken part, so the spent budget surviv
 import json
 from collections.abc import Callable
 from dataclasses import replace
+from math import sqrt
 from statistics import fmean
 
 import torch
@@ -28,10 +29,13 @@ from quorate.schemas.run_records import Accepted, OpenTask
 from quorate.workers.method import State
 from quorate.workers.pipeline import Codec
 from quorate.workers.privacy import fixed_point
-from quorate.workers.tensors import Tensors, size
+from quorate.workers.tensors import Tensors, norm, size
 
 MAX_SKIPPED = 5
 """So many sums in a row that cannot be unmasked end the run."""
+
+MAX_ROUNDING = 0.1
+"""The rounding error, as a share of the step, above which a run warns."""
 
 
 class ProtectedRounds:
@@ -91,8 +95,22 @@ class ProtectedRounds:
         """What the method merges. Single updates cannot be discounted, so the step gets the mean of their discounts."""
         if self.plan.method.traits.incremental:
             return {name: fixed_point.join(len(counted) * t) for name, t in mean.items()}
+        self._check_rounding(mean, len(counted))
         discount = fmean(self.state.spec.staleness.of(self.state.lag(a)) for a in counted)
         return {name: (discount * t).float() for name, t in mean.items()}
+
+    def _check_rounding(self, mean: Tensors, count: int) -> None:
+        """Warn if the first step is not much larger than the error of rounding updates to integers."""
+        masks = self.plan.experiment.secure_aggregation
+        if masks is None or self.budget or self.state.version:
+            return
+        unit, length = masks.max_value / fixed_point.LEVELS, sum(t.numel() for t in mean.values())
+        if unit * sqrt(length / (12 * count)) > MAX_ROUNDING * norm(mean):  # a uniform error has variance unit^2 / 12
+            reason = (
+                f"masked updates are rounded to multiples of {unit:.1g}, which distorts updates as small as these "
+                "(lower secure_aggregation.max_value)"
+            )
+            self.state.journal.record("warned", self.clock.now(), 0, reason=reason)
 
     def _unmask_once(self, counted: list[Accepted]) -> None:
         """Record whose updates this version unmasks. Raises MaskRefused if it has unmasked others before.

@@ -4,7 +4,7 @@ Both need a model that depends on the clients only through the plain sum of thei
 """
 
 from collections.abc import Iterator
-from math import ceil
+from math import ceil, sqrt
 
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.schemas.experiment import Experiment
@@ -45,6 +45,13 @@ def privacy_warnings(plan: Plan) -> Iterator[str]:
             f"the noise of this privacy budget needs about {ceil(budget.noise_multiplier / LOUD)} clients per version, "
             f"but rounds.quorum is {quorum}, so the result may be worse than zero-shot (use more clients, a larger "
             "epsilon or fewer participations)"
+        )
+    floor = plan.experiment.rounds.floor
+    excess = sqrt(quorum / floor)  # clients size their shares for a sum of `floor`
+    if budget and budget.spec.noise_by == "clients" and excess > max(1, LOUD * quorum / budget.noise_multiplier):
+        yield (
+            f"{quorum} clients add {excess:.2g} times the noise that is needed, because their shares must suffice in "
+            f"a sum of {floor}, so the result may be worse than zero-shot (raise rounds.floor)"
         )
 
 

@@ -56,7 +56,9 @@ def test_only_the_first_update_carries_the_moments(images, tmp_path):
 
 def test_masks_do_not_change_the_candidates(images, tmp_path):
     plain, masked = (run(logistic(images, {}, secure_aggregation=m), tmp_path / str(m)) for m in (False, True))
-    torch.testing.assert_close(masked.tensors["all"]["candidates"], plain.tensors["all"]["candidates"], atol=0.01, rtol=0)
+    torch.testing.assert_close(
+        masked.tensors["all"]["candidates"], plain.tensors["all"]["candidates"], atol=0.01, rtol=0
+    )
 
 
 def test_two_parts_carry_the_sums_of_one_image_and_of_a_million():
