@@ -17,8 +17,12 @@ jobs:
       - uses: actions/setup-python@v5
         with: {python-version: "${{ matrix.python }}"}
       - run: sudo apt-get update && sudo apt-get install -y --no-install-recommends prometheus faketime
+      - uses: mamba-org/setup-micromamba@v2  # puts micromamba on the PATH
+        with: {init-shell: none}
+      - run: make servers
       - run: make check
       - run: make test
+      - run: make test-published
       - run: make test-stack
       - run: make test-faults
 

@@ -15,6 +15,11 @@ ARG TORCH_REQUIREMENTS=requirements/torch.txt
 COPY ${TORCH_REQUIREMENTS} requirements/torch.txt
 RUN --mount=type=cache,target=/root/.cache/pip \
     pip --python /opt/venv install --no-compile --no-deps -r requirements/torch.txt
+# Further libraries, e.g. requirements/dev.txt for the extras. The default adds nothing.
+ARG EXTRA_REQUIREMENTS=requirements/base.txt
+COPY ${EXTRA_REQUIREMENTS} requirements/extra.txt
+RUN --mount=type=cache,target=/root/.cache/pip \
+    pip --python /opt/venv install --no-compile --no-deps -r requirements/extra.txt
 # The image contains bytecode, because its root is read-only when it runs. The exit status is ignored, because some
 # packages contain templates that are not valid Python.
 RUN python -m compileall -q -j 0 /opt/venv/lib >/dev/null 2>&1 || true

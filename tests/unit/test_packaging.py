@@ -2,6 +2,7 @@
 
 import json
 import os
+import shutil
 import subprocess
 import sys
 import zipfile
@@ -16,11 +17,24 @@ ROOT = Path(__file__).parents[2]
 PACKAGES = ("orchestrator", "workers", "schemas", "infra")
 
 
+def checkout_without_links(folder: Path) -> Path:
+    """A copy in which each link is a text file, as git writes it on Windows."""
+    for name in (*PACKAGES, "experiments", "quorate", "docs"):
+        shutil.copytree(ROOT / name, folder / name, symlinks=True)
+    for name in ("pyproject.toml", "README.md", "LICENSE", ".gitignore"):
+        shutil.copy(ROOT / name, folder)
+    for link in filter(Path.is_symlink, (folder / "quorate").iterdir()):
+        link.unlink()
+        link.write_text(f"../{link.name}")
+    return folder
+
+
 @pytest.fixture(scope="module")
 def wheel(tmp_path_factory: pytest.TempPathFactory) -> Iterator[zipfile.ZipFile]:
     out = tmp_path_factory.mktemp("wheel")
+    source = checkout_without_links(out / "source")
     quiet = {**os.environ, "PIP_NO_INDEX": "1"}
-    build = [sys.executable, "-m", "build", "--no-isolation", "--outdir", str(out), str(ROOT)]
+    build = [sys.executable, "-m", "build", "--no-isolation", "--outdir", str(out), str(source)]
     # As for a user, the wheel is made from the source archive.
     ran = subprocess.run(build, cwd=out, env=quiet, capture_output=True, text=True, timeout=120, check=False)
     assert ran.returncode == 0, ran.stdout + ran.stderr
@@ -76,6 +90,12 @@ def test_the_command_is_declared(wheel: zipfile.ZipFile) -> None:
 def test_the_wheel_stays_small(wheel: zipfile.ZipFile) -> None:
     # The two bundled CLIPs take 10 MB (they barely compress), the pictures two, the code less than one.
     assert sum(i.compress_size for i in wheel.infolist()) < 14_000_000
+
+
+def test_python_starts_quietly_after_an_editable_checkout_was_moved(wheel: zipfile.ZipFile, tmp_path: Path) -> None:
+    wheel.extract("quorate_old_paths.pth", tmp_path)
+    start = [sys.executable, "-I", "-S", "-c", "import site; site.addsitedir('.')"]
+    assert subprocess.run(start, cwd=tmp_path, capture_output=True, check=True).stderr == b""
 
 
 PROJECT = """
