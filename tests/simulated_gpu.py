@@ -34,6 +34,8 @@ class SimulatedGpu(TorchFunctionMode):
         name, kwargs = func.__name__, dict(kwargs or {})
         if name == "__get__":
             return _attribute(func, args[0])
+        if name == "pin_memory" and _is_there(args[0]):
+            raise RuntimeError("only dense CPU tensors can be pinned")
         if name in ("to", "cpu", "pin_memory"):
             return _moved(args[0], *(args[1:] if name == "to" else ["cpu"]), **kwargs)
         if name == "__deepcopy__" and _is_there(args[0]):

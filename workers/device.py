@@ -87,6 +87,7 @@ def within_memory(module: Callable[[torch.Tensor], torch.Tensor], x: torch.Tenso
 def use_exact_arithmetic() -> None:
     """Make this process compute without TF32, which keeps ten bits, and always with the same kernels."""
     torch.set_float32_matmul_precision("highest")
+    torch.backends.cudnn.enabled = True
     torch.backends.cudnn.allow_tf32 = False
     torch.backends.cudnn.benchmark = False
     torch.backends.cudnn.deterministic = True

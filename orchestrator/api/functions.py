@@ -1,7 +1,7 @@
 """The functions of `import quorate`. Imports torch only when it is needed."""
 
 import os
-from collections.abc import Callable, Collection, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -67,8 +67,11 @@ def run(
     path = _path(experiment)
     print_starting(path, changes, quiet=not verbose)
     from quorate.orchestrator.api import launcher  # noqa: PLC0415
+    from quorate.workers.standard_settings import standard_settings  # noqa: PLC0415
 
-    report, folder = launcher.launch(read(experiment, name, changes), name=name, quiet=not verbose, callback=callback)
+    with standard_settings():
+        changed = read(experiment, name, changes)
+        report, folder = launcher.launch(changed, name=name, quiet=not verbose, callback=callback)
     if report.status != "finished":
         error = Cancelled if report.status == "cancelled" else RunFailed
         raise error(report.reason or f"run {report.run} was {report.status}", hint=f"see quorate.load({report.run!r})")
@@ -131,9 +134,11 @@ def check(experiment: Source, **changes: Any) -> Findings:
     logs.set_up_library()
     from quorate.orchestrator.api.checks import check_experiment  # noqa: PLC0415
     from quorate.orchestrator.experiment.preflight import checked_plan  # noqa: PLC0415
+    from quorate.workers.standard_settings import standard_settings  # noqa: PLC0415
 
     environment, findings = settings.read(), Findings(quiet=True)
-    check_experiment(checked_plan(read(experiment, None, changes), environment), environment, findings)
+    with standard_settings():
+        check_experiment(checked_plan(read(experiment, None, changes), environment), environment, findings)
     return findings
 
 
@@ -163,11 +168,13 @@ def _path(experiment: Source) -> Path | None:
 
 
 def _plain(value: Any) -> Any:
-    """A value as YAML would give it: paths are text, numbers of numpy are those of Python, a result is its file."""
+    """A value as YAML would give it: paths are text, arrays and other collections are lists, a result is its file."""
     if isinstance(value, Mapping):
         return {str(key): _plain(inner) for key, inner in value.items()}
-    if isinstance(value, list | tuple | set | frozenset):
+    if hasattr(value, "tolist"):  # arrays and numbers of numpy, pandas and torch
+        return _plain(value.tolist())
+    if isinstance(value, Collection | Iterator) and not isinstance(value, str | bytes):
         return [_plain(inner) for inner in value]
     if isinstance(value, Path | Result):
         return str(value.adapter_file if isinstance(value, Result) else value)
-    return value.item() if type(value).__module__ == "numpy" and hasattr(value, "item") else value
+    return value

@@ -84,7 +84,8 @@ def build(checkpoint: Checkpoint, device: torch.device) -> nn.Module:
     On the device SHAPES_ONLY only names and shapes are read, and big_vision's files not at all.
     """
     try:
-        model = _empty(checkpoint, device)
+        with torch.random.fork_rng(devices=[]):  # the random first weights must not use up the caller's numbers
+            model = _empty(checkpoint, device)
     except Exception as e:  # open_clip and its libraries raise all kinds of errors
         raise ConfigError(f"open_clip cannot build {checkpoint.name}: {one_line(e)}") from e
     if checkpoint.weights.suffix not in ARRAYS:

@@ -7,6 +7,8 @@ from threading import Lock
 
 import torch
 
+from quorate.workers.standard_settings import exact_arithmetic
+
 _THREAD_SETTING = Lock()
 """Held while the process's number of torch threads is changed."""
 
@@ -61,7 +63,9 @@ def _run_all(run: Callable[[torch.Tensor], torch.Tensor], batches: Rows, paralle
 
 def _on(device: torch.device, rows: torch.Tensor) -> torch.Tensor:
     # A GPU can copy a batch from pinned memory while it computes the one before.
-    return rows.pin_memory().to(device, non_blocking=True) if device.type == "cuda" else rows.to(device)
+    if (rows.device.type, device.type) == ("cpu", "cuda"):
+        return rows.pin_memory().to(device, non_blocking=True)
+    return rows.to(device)
 
 
 def _padded(rows: torch.Tensor, size: int) -> torch.Tensor:
@@ -72,13 +76,10 @@ def _padded(rows: torch.Tensor, size: int) -> torch.Tensor:
 @contextmanager
 def deterministic() -> Iterator[int]:
     """Keep other batches out, with one torch thread in each new thread, and exact kernels. Yields the old count."""
-    with _THREAD_SETTING:
-        threads, precision = torch.get_num_threads(), torch.get_float32_matmul_precision()
+    with _THREAD_SETTING, exact_arithmetic:
+        threads = torch.get_num_threads()
         torch.set_num_threads(1)  # new threads inherit it, so it must be 1 before a pool starts
-        torch.set_float32_matmul_precision("highest")  # TF32 keeps only ten bits, so features would differ by machine
         try:
-            with torch.backends.cudnn.flags(enabled=True, benchmark=False, deterministic=True, allow_tf32=False):
-                yield threads
+            yield threads
         finally:
-            torch.set_float32_matmul_precision(precision)
             torch.set_num_threads(threads)
