@@ -14,6 +14,8 @@ def at_start(tasks: Iterable[OpenTask], now: float, until: float) -> Event | Non
     """The sites that have not described themselves yet, or the worker that makes version 0; None if there are none."""
     who = []
     for task in tasks:
+        if task.kind == "encode":  # more of these may follow, so the end is not known
+            continue
         name = f"site {task.site}" if task.site else "the pool"
         who.append(f"{name} (no worker has taken the task yet)" if task.started_at is None else name)
     return _waiting(who, now, 0, until)

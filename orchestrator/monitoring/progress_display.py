@@ -58,6 +58,9 @@ class ProgressDisplay(LiveDisplay):
         with self.lock:
             if event.event == "waiting":
                 self._waiting(event)
+            elif event.event == "answered" and event.facts.get("task", "").startswith("v0-encode-"):
+                self.rate.encoded += event.facts["encodes"]
+                self.encoding = f"the workers are encoding images: {self.rate.encoded:,} so far"
             else:
                 self._show(event)
 
@@ -130,7 +133,8 @@ class ProgressDisplay(LiveDisplay):
     def _started(self, event: Event) -> None:
         self.started_at, self.is_virtual = event.at, event.facts.get("virtual", True)
         e = self.experiment
-        backbone = " ".join(filter(None, [e.model.backbone.name, str(e.model.backbone.params.get("model") or "")]))
+        params = e.model.backbone.params
+        backbone = params.get("repo") or f"{e.model.backbone.name} {params.get('model') or ''}".strip()
         asked = f"{self._names(e.sites, 'sites')} (for at most {e.start_s:g} s)" if e.sites else "the owners"
         self._print(f"run {self.run}: {e.method.name} on {backbone}, seed {e.seed}; asking {asked} what data they have")
 

@@ -51,6 +51,11 @@ class Backbone(Protocol):
         return None
 
     @property
+    def is_slow(self) -> bool:
+        """Whether encoding an owner's images may take longer than a round. Workers then do it before the first one."""
+        return False
+
+    @property
     def untrained(self) -> str:
         """Why its image tower cannot be trained, as the end of a sentence; empty if it can."""
         return ""
