@@ -26,7 +26,10 @@ SHORT = 44
 MAX_NAMED = 6
 """Class names that a message lists."""
 
-REAL_CLIP = "model: {backbone: {name: open_clip, params: {model: ViT-B-32, pretrained: laion2b_s34b_b79k}}}"
+PUBLISHED = "google/siglip-base-patch16-224"
+"""The recommended backbone, by its name on the Hugging Face hub."""
+
+REAL_CLIP = f"model: {{backbone: {PUBLISHED}}}"
 """The line of an experiment that selects a CLIP trained on photographs."""
 
 NUMBERED = r"\W*(class|category|type|kind|group|label|cluster|id|klasse|typ|gruppe|classe|clase|tipo)?[\W\d_]*"
@@ -115,7 +118,8 @@ def cut_prompts(backbone: Backbone, classes: Sequence[str], prompts: Sequence[st
 
 
 def _clip(setting: Setting) -> str:
-    return f"the CLIP {setting.experiment.model.backbone.name}"
+    backbone = setting.experiment.model.backbone
+    return f"the CLIP {backbone.params.get('repo') or backbone.name}"
 
 
 def _groups(texts: torch.Tensor, least: float) -> list[list[int]]:

@@ -5,6 +5,7 @@ from functools import cached_property
 
 from quorate.orchestrator.privacy.budget import Budget
 from quorate.schemas.experiment import Experiment
+from quorate.workers.class_texts import REAL_CLIP
 from quorate.workers.method import Method
 from quorate.workers.models._base import Backbone
 from quorate.workers.orchestrator_plugins import Aggregator, Latency, Presence, Selector
@@ -34,6 +35,14 @@ class Plan:
     def least(self) -> int:
         """The fewest clients whose updates make a version, even if fewer could be asked."""
         return self.experiment.rounds.floor if self.experiment.is_protected else self.aggregator.least
+
+    @property
+    def warnings(self) -> list[str]:
+        """A warning if the backbone is `tiny` only because the experiment names none, and the data are not its own."""
+        model, data = self.experiment.model, self.experiment.data
+        if "backbone" in model.model_fields_set or (data and data.name == "shapes"):
+            return []
+        return [f"no backbone is named, so this is `tiny`, a toy that knows only drawn shapes: write {REAL_CLIP}"]
 
     @cached_property
     def privacy_budget(self) -> Budget | None:

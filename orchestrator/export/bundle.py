@@ -23,6 +23,7 @@ from quorate.workers.adapter_file import Adapter, with_weights
 from quorate.workers.classifier import Classifier, attached, classifier
 from quorate.workers.data import decoding
 from quorate.workers.models import _export
+from quorate.workers.standard_settings import standard_settings
 from quorate.workers.tensors import size
 
 LOAD = '''"""Classifies images with CLIP and this adapter: python load.py IMAGE_OR_FOLDER...{usage}"""
@@ -36,8 +37,9 @@ here = pathlib.Path(__file__).resolve().parent
 sys.path.insert(0, str(here))
 from decoding import decode, find_images
 
-classes = json.loads((here / "config.json").read_text(encoding="utf-8"))["classes"]
-clip, preprocess = open_clip.create_model_from_pretrained({backbone})
+config = json.loads((here / "config.json").read_text(encoding="utf-8"))
+classes, thresholds = config["classes"], config.get("thresholds")
+clip, preprocess = open_clip.create_model_from_pretrained({backbone}){activation}
 adapter = torch.export.load(here / "adapter.pt2").module()  # {input} -> {output}
 {texts}
 def classify(path):
@@ -58,7 +60,11 @@ for path in images:
         continue
     count = max(3, sum(p > 0.5 for p in probabilities))  # an image may have several labels
     most_likely = sorted(zip(probabilities, classes, strict=True), reverse=True)[:count]
-    print(path, *(f"{{label}} {{100 * p:.1f}} %" for p, label in most_likely), sep="  ")
+    cells = [f"{{label}} {{100 * p:.1f}} %" for p, label in most_likely]
+    if thresholds:
+        labels = [label for label, p, least in zip(classes, probabilities, thresholds) if p > least]
+        cells.append(f"labels: {{', '.join(labels) or 'none'}}")
+    print(path, *cells, sep="  ")
 for path in others:
     print(f"skipped, not an image: {{path}}", file=sys.stderr)
 if unreadable:
@@ -74,10 +80,19 @@ while "--text" in sys.argv[:-1]:
     del sys.argv[at : at + 2]
 if len(classes) < 2:
     sys.exit(__doc__)
+try:
+    tokenizer = open_clip.get_tokenizer({name})
+except ImportError:
+    sys.exit("the tokenizer of this model needs: pip install 'transformers[sentencepiece]'")
 with torch.no_grad():
-    texts = clip.eval().encode_text(open_clip.get_tokenizer({name})(classes), normalize=True)
+    texts = clip.eval().encode_text(tokenizer(classes), normalize=True)
 """
 """The part of load.py that reads the texts to choose from, for a model that was trained on captions."""
+
+TANH = """
+for layer in clip.visual.modules():  # open_clip ignores the config's activation for this tower
+    if isinstance(layer, torch.nn.GELU):
+        layer.approximate = 'tanh'"""
 
 INPUT = {
     True: ("raw features", "clip.eval().encode_image(image)"),
@@ -86,6 +101,7 @@ INPUT = {
 """The input of `adapter.pt2` and how load.py makes it from an image, by whether the method learns from features."""
 
 
+@standard_settings()
 def export(
     run: str, to: Path, *, group: str | None = None, client: str | None = None, weights: Path | None = None,
     plugins: Collection[str] | None = (), best: bool = False, onnx: bool = False, site: Path | None = None,
@@ -158,7 +174,8 @@ def _program(model: Classifier, arguments: str) -> str:
             "texts": TEXTS.format(name=arguments.partition(", pretrained=")[0]),
             "result": f"(adapter({argument}) @ texts.T).softmax(dim=1)",
         }
-    return LOAD.format(backbone=arguments, input=content, **parts)
+    activation = TANH if _export.needs_tanh(model.features.backbone) else ""
+    return LOAD.format(backbone=arguments, activation=activation, input=content, **parts)
 
 
 def _shown(facts: AdapterFacts) -> AdapterFacts:

@@ -83,7 +83,7 @@ def shortened(document: Document, folder: Path) -> Experiment:
     """The experiment with two versions, few images, and a bundled CLIP in place of a download."""
     experiment = parse_experiment(document, folder)
     rounds, model, data = experiment.rounds, experiment.model, experiment.data
-    if model.backbone.params.get("pretrained"):
+    if model.backbone.params.keys() & {"pretrained", "repo"}:
         model = model.model_copy(update={"backbone": Choice(name="small")})
     rounds = rounds.model_copy(update={"versions": min(2, rounds.versions)})
     if data and data.name == "icons":  # drawn images are fewer

@@ -7,6 +7,7 @@ import pytest
 import torch
 import yaml
 
+from quorate.orchestrator.api.functions import read
 from quorate.schemas import experiment
 from quorate.schemas.base import Choice
 from quorate.workers.class_texts import (
@@ -61,8 +62,8 @@ def test_words_that_the_bundled_clip_does_not_know_are_refused_with_the_line_tha
 
 
 def test_the_line_that_chooses_a_real_clip_is_one_of_an_experiment() -> None:
-    model = experiment.Model.model_validate(yaml.safe_load(REAL_CLIP)["model"])
-    assert load("quorate.workers.models", model.backbone).params.model == "ViT-B-32"
+    model = read({"sites": ["a"], "method": "fedclip", **yaml.safe_load(REAL_CLIP)}, None, {}).model
+    assert load("quorate.workers.models", model.backbone).params.repo == "google/siglip-base-patch16-224"
 
 
 @pytest.mark.parametrize(

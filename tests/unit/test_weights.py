@@ -197,7 +197,9 @@ def test_a_library_that_texts_need_is_asked_for_before_a_download(monkeypatch: p
     monkeypatch.setattr(models, "find_spec", lambda name: None)
     monkeypatch.setattr(open_clip, "download_pretrained", lambda *_: pytest.fail("downloaded"))
     tag = open_clip.list_pretrained_tags_by_model(model)[0]
-    with pytest.raises(ConfigError, match=r"needs the library transformers .*\(pip install transformers\)"):
+    with pytest.raises(
+        ConfigError, match=r"needs the library transformers .*\(pip install transformers sentencepiece\)"
+    ):
         load("quorate.workers.models", Choice(name="open_clip", params={"model": model, "pretrained": tag})).find()
 
 

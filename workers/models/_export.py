@@ -1,6 +1,7 @@
 """A backbone for people who have open_clip and not Quorate: a published tag, or a folder in open_clip's own layout."""
 
 import json
+import shutil
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -9,9 +10,10 @@ import torch
 
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import ConfigError
-from quorate.workers.models._build import build
+from quorate.workers.models._build import Checkpoint, build, library
 from quorate.workers.models._clip import Clip
 from quorate.workers.models._folder import CONFIG, WEIGHTS
+from quorate.workers.models._transformers import TOKENIZER
 from quorate.workers.tensors import pack
 
 
@@ -33,6 +35,11 @@ def preprocessing(backbone: Any) -> dict[str, Any]:
     return dict(backbone.checkpoint.preprocess)
 
 
+def needs_tanh(backbone: Any) -> bool:
+    """Whether a program must correct the activation of the image tower that open_clip builds."""
+    return bool(backbone.checkpoint.needs_tanh)
+
+
 def tag(backbone: Choice) -> tuple[str, str] | None:
     """Model and tag under which open_clip itself downloads this backbone, or None if it is only in files."""
     model, published = backbone.params.get("model"), backbone.params.get("pretrained")
@@ -41,7 +48,7 @@ def tag(backbone: Choice) -> tuple[str, str] | None:
 
 
 def write(backbone: Any, folder: Path) -> None:
-    """Write a folder with the weights, in float32 and without pickled code, and a config with the preprocessing.
+    """Write a folder with the weights, in float32 and without pickled code, the config and the tokenizer.
 
     Raises ConfigError for a backbone that is not open_clip's; OSError.
     """
@@ -49,10 +56,21 @@ def write(backbone: Any, folder: Path) -> None:
         raise ConfigError(f"{type(backbone).__name__} is not a CLIP of open_clip, which therefore cannot load it")
     found = backbone.checkpoint
     config = {
-        "model_cfg": {k: v for k, v in found.architecture.items() if k != "tokenizer"},
+        "model_cfg": found.model_config,
         "preprocess_cfg": {k: v for k, v in found.preprocess.items() if k != "size"},  # set by the architecture
     }
     model = build(found, torch.device("cpu")).float()
     folder.mkdir()
     (folder / CONFIG).write_text(json.dumps(config, indent=2) + "\n", encoding="utf-8")
     (folder / WEIGHTS).write_bytes(pack({name: t.clone() for name, t in model.state_dict().items()}))
+    if found.architecture["text_cfg"].get("hf_tokenizer_name"):
+        _write_tokenizer(found, folder)
+
+
+def _write_tokenizer(checkpoint: Checkpoint, folder: Path) -> None:
+    """open_clip reads a tokenizer of transformers only from the model's own folder."""
+    if not checkpoint.of_transformers:
+        library().get_tokenizer(checkpoint.name).save_pretrained(folder)
+        return
+    for file in filter(Path.exists, map(checkpoint.weights.with_name, TOKENIZER)):
+        shutil.copyfile(file, folder / file.name)

@@ -40,8 +40,8 @@ class OpenClip(Clip):
         (`local-dir:`), which needs no other parameter; without it the tag's file is downloaded. For a local file,
         images are preprocessed as for its tag, or as for OpenAI's models. quick_gelu: whether a file without a tag was
         trained with QuickGELU (OpenAI's, MetaCLIP's and some DFN's were). precision: of the computation in the towers.
-        repo: a CLIP of transformers on the Hugging Face hub, e.g. openai/clip-vit-base-patch32, or NAME@REVISION. A
-        folder that transformers has saved goes into `weights`.
+        repo: a CLIP or SigLIP of transformers on the Hugging Face hub, e.g. google/siglip-base-patch16-224, or
+        NAME@REVISION. A folder that transformers has saved goes into `weights`.
         """
 
         model: str | None = None
@@ -57,6 +57,8 @@ class OpenClip(Clip):
                 if self.model or self.pretrained:
                     raise ValueError("`repo` describes its own model: leave out `model` and `pretrained`")
                 return self
+            if (self.model or "").startswith("hf-hub:") and self.weights is None:
+                raise ValueError("instead of `hf-hub:`, run `hf download NAME --local-dir DIR` and set `weights: DIR`")
             local = (self.model or "").startswith(LOCAL)
             if not local and self.pretrained is None and self.weights is None:
                 raise ValueError("give either `pretrained` (a tag) or `weights` (a local file or folder)")
@@ -70,6 +72,11 @@ class OpenClip(Clip):
         self.params = params
 
     @property
+    def is_slow(self) -> bool:
+        """A CPU encodes only a few images per second with a published model."""
+        return True
+
+    @property
     def untrained(self) -> str:
         """A reason unless the precision is fp32, the only one for training."""
         precision, hint = self.params.precision, "set model.backbone.params.precision: fp32"
@@ -77,17 +84,24 @@ class OpenClip(Clip):
 
     def find(self) -> Checkpoint:
         """The architecture and its weights, downloaded if necessary. Raises ConfigError."""
-        model, where = self.params.model or "", self.params.weights
-        if self.params.repo and where is None:
-            where = _download_repo(self.params.repo)
-        folder = Path(model.removeprefix(LOCAL)) if model.startswith(LOCAL) else where
-        found = self._in(folder) if folder is not None and (where is None or folder.is_dir()) else self._named(where)
+        found = self._locate()
+        if self.params.precision != "fp32" and "multimodal_cfg" in found.architecture:
+            raise ConfigError("open_clip computes CoCa only in fp32", hint="leave out model.backbone.params.precision")
         size = found.architecture["vision_cfg"].get("image_size", 224)
         preprocess = asdict(library().transform.PreprocessCfg(**{**found.preprocess, "size": size}))
         return replace(found, preprocess=preprocess, precision=self.params.precision)
 
-    def _in(self, folder: Path) -> Checkpoint:
+    def _locate(self) -> Checkpoint:
+        model, where = self.params.model or "", self.params.weights
+        if self.params.repo and where is None:  # other programs may have put open_clip's files into the same folder
+            return self._in(_download_repo(self.params.repo), of_transformers=True)
+        folder = Path(model.removeprefix(LOCAL)) if model.startswith(LOCAL) else where
+        if folder is None or (where is not None and not folder.is_dir()):
+            return self._named(where)
         of_transformers = (folder / _transformers.CONFIG).exists() and not (folder / _folder.CONFIG).exists()
+        return self._in(folder, of_transformers=of_transformers)
+
+    def _in(self, folder: Path, *, of_transformers: bool) -> Checkpoint:
         found, params = _transformers.find(folder) if of_transformers else _folder.find(folder), self.params
         tag = params.pretrained if params.model and not params.model.startswith(LOCAL) else None
         published = _published(library(), str(params.model), tag) if tag else {}
@@ -162,7 +176,8 @@ def _refuse_without_transformers(name: str, architecture: dict[str, Any]) -> Non
     text = architecture["text_cfg"]
     needed = text.get("hf_tokenizer_name") or text.get("hf_model_name") or "siglip" in name.lower()
     if needed and find_spec("transformers") is None:
-        raise ConfigError(f"{name} needs the library transformers for its texts", hint="pip install transformers")
+        hint = "pip install transformers sentencepiece"
+        raise ConfigError(f"{name} needs the library transformers for its texts", hint=hint)
 
 
 def _refuse_other_sizes(folder: Path, architecture: dict[str, Any], name: str) -> None:
@@ -199,6 +214,8 @@ def _download_repo(repo: str) -> Path:
     try:
         with _one_line_about_retries(repo, "the Hugging Face hub"):
             return _transformers.download(repo)
+    except ConfigError:
+        raise
     except Exception as e:  # as in `_download`
         why = shorten(one_line(_first_cause(e)), 240)
         raise ConfigError(f"cannot download {repo} from the Hugging Face hub: {why}", hint=DOWNLOAD_HINT) from e
