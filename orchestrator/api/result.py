@@ -1,7 +1,6 @@
 """The result of a run, for programs and notebooks. Imports torch only when the model is used."""
 
-import os
-from collections.abc import Collection, Iterable, Iterator, Sequence
+from collections.abc import Collection, Sequence
 from functools import cached_property
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -26,13 +25,11 @@ from quorate.schemas.run_records import LedgerEntry
 
 if TYPE_CHECKING:
     import numpy as np
-    from PIL import Image
 
+    from quorate.orchestrator.api.image_inputs import Images
     from quorate.orchestrator.api.model import Model
     from quorate.orchestrator.reports.html.pictures import Picture
     from quorate.workers.classifier import Classifier
-
-    Images = str | Path | Image.Image | Iterable[str | Path | Image.Image]
 
 Row = dict[str, Any]
 """A row of a table, by column."""
@@ -219,8 +216,9 @@ class Result:
         return matrix
 
     def predict(self, images: "Images", texts: Sequence[str] = ()) -> list[str]:
-        """The likeliest class of each image. images: paths, or images of Pillow. Raises DataError, ConfigError.
+        """The likeliest class of each image. Raises DataError, ConfigError.
 
+        images: one or several paths, images of Pillow, arrays, tensors, bytes or open files.
         texts: those to choose from, after training on captions.
         """
         names = texts or self._classifier.facts.classes
@@ -236,15 +234,17 @@ class Result:
         """The probability of each class for each image, float32 (images, classes). Raises DataError."""
         import torch  # noqa: PLC0415
 
+        from quorate.orchestrator.api.image_inputs import as_files  # noqa: PLC0415
         from quorate.workers.classifier import Unreadable  # noqa: PLC0415
+        from quorate.workers.standard_settings import standard_settings  # noqa: PLC0415
 
-        rows, model = [], self._classifier.among(texts)
-        with TemporaryDirectory(prefix="quorate-") as folder:
-            for found in model.classify(list(_files(images, Path(folder)))):
+        with standard_settings(), TemporaryDirectory(prefix="quorate-") as folder:
+            rows, model = [], self._classifier.among(texts)
+            for found in model.classify(list(as_files(images, Path(folder)))):
                 if isinstance(found, Unreadable):
                     raise DataError(found.why)
                 rows.append(found)
-        return torch.stack(rows).numpy() if rows else torch.zeros(0, len(model.facts.classes)).numpy()
+            return torch.stack(rows).numpy() if rows else torch.zeros(0, len(model.facts.classes)).numpy()
 
     @cached_property
     def model(self) -> "Model":
@@ -282,13 +282,15 @@ class Result:
 
     def _pictures(self, source: bool | str | Path) -> "list[Picture]":
         from quorate.orchestrator.reports.html import pictures  # noqa: PLC0415
+        from quorate.workers.standard_settings import standard_settings  # noqa: PLC0415
 
         if isinstance(source, bool):
             experiment = Experiment.from_stored(self._events[0].facts["experiment"])
             images = pictures.of_test_splits(experiment, settings.read().cache, self._plugins)
         else:
             images = pictures.of_folder(Path(source).expanduser(), self._classifier.facts.classes)
-        return pictures.classified(images, self._classifier)
+        with standard_settings():
+            return pictures.classified(images, self._classifier)
 
     def _check_unchanged(self) -> None:
         """Raises ConfigError if the folder holds another result by now."""
@@ -302,30 +304,11 @@ class Result:
         from quorate.orchestrator.export.client_model import chosen  # noqa: PLC0415
         from quorate.workers.adapter_file import with_weights  # noqa: PLC0415
         from quorate.workers.classifier import classifier  # noqa: PLC0415
-        from quorate.workers.device import use_exact_arithmetic  # noqa: PLC0415
+        from quorate.workers.standard_settings import standard_settings  # noqa: PLC0415
 
-        use_exact_arithmetic()
-        adapter = with_weights(
-            chosen(self._adapter, self._group, self._client, self._plugins, self._site), self._weights
-        )
-        self._check_unchanged()
-        return classifier(adapter, settings.read().cache, self._plugins)
-
-
-def _files(images: "Images", folder: Path) -> Iterator[Path]:
-    """The files of the images. Those of Pillow are written into the folder. Raises DataError for anything else."""
-    from PIL import Image  # noqa: PLC0415
-
-    from quorate.orchestrator.api.model import encoded  # noqa: PLC0415
-
-    several: Iterable[Any] = images if isinstance(images, Iterable) and not isinstance(images, str) else [images]
-    for number, image in enumerate(several):
-        if isinstance(image, str | Path):
-            yield Path(os.path.expanduser(image))  # a file may be called `~a.png`
-        elif isinstance(image, Image.Image):
-            file = folder / f"{number}.png"
-            file.write_bytes(encoded(image))
-            yield file
-        else:
-            message = f"an image is a path or an image of Pillow, not {type(image).__name__}"
-            raise DataError(message, hint="PIL.Image.fromarray converts arrays")
+        with standard_settings():
+            adapter = with_weights(
+                chosen(self._adapter, self._group, self._client, self._plugins, self._site), self._weights
+            )
+            self._check_unchanged()
+            return classifier(adapter, settings.read().cache, self._plugins)
