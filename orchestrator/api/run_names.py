@@ -3,9 +3,9 @@
 A failed run stays as it is, because it shows why it failed. The same command tries again under the next name.
 """
 
-import threading
+import secrets
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 
 from quorate.infra.runtime import Runtime
 from quorate.orchestrator import run as runs
@@ -13,28 +13,29 @@ from quorate.orchestrator.formatting import one_line
 from quorate.orchestrator.storage.commits import Commits
 from quorate.orchestrator.storage.run_folder import FOLDER, read_report
 from quorate.schemas.base import canonical
-from quorate.schemas.errors import ConfigError
+from quorate.schemas.errors import ConfigError, StoreError
 from quorate.schemas.experiment import Experiment
 
 MAX_NUMBER = 10_000
 
-
-_RESERVED: set[str] = set()
-_RESERVING = threading.Lock()
-"""Names of runs that other threads of this process are about to start. The store does not know them yet."""
+RESERVED_S = 3600.0
+"""How long a name stays reserved if its process is killed before the store knows the run."""
 
 
 @contextmanager
 def free_name(runtime: Runtime, name: str) -> Iterator[str]:
-    """The name, with a number if it is taken. No other thread gets it while the block runs. Raises ConfigError."""
-    with _RESERVING:
-        free = (candidate for candidate in _numbered(name) if _is_free(runtime, candidate))
-        chosen = next(candidate for candidate in free if candidate not in _RESERVED)
-        _RESERVED.add(chosen)
-    try:
-        yield chosen
-    finally:
-        _RESERVED.discard(chosen)
+    """The name, with a number if it is taken. Nobody else gets it while the block runs. Raises ConfigError."""
+    owner = secrets.token_hex(8)
+    for candidate in _numbered(name):
+        reservation = f"@{candidate}"  # no run has an @ in its name
+        if _is_free(runtime, candidate) and runtime.state.acquire(reservation, owner, RESERVED_S):
+            try:
+                if _is_free(runtime, candidate):  # another run may have begun and ended since the first look
+                    yield candidate
+                    return
+            finally:
+                with suppress(StoreError):
+                    runtime.state.release(reservation, owner)
 
 
 def next_attempt(runtime: Runtime, experiment: Experiment, name: str) -> tuple[str, str]:
