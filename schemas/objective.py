@@ -10,6 +10,9 @@ OBJECTIVES: tuple[Objective, ...] = get_args(Objective)
 StoredObjective = Annotated[Objective, Field(exclude_if=lambda objective: objective == "single_label")]
 """A field that is left out while it has its default, so that an older Quorate reads the rest."""
 
+FEWEST_CLASSES = {"single_label": 2, "multi_label": 1, "captions": 0}
+"""How many classes a run needs."""
+
 IN_WORDS: dict[Objective, str] = {
     "single_label": "one label per image",
     "multi_label": "several labels per image",

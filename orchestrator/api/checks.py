@@ -8,18 +8,21 @@ from pathlib import Path
 
 from quorate.infra.settings import Settings
 from quorate.orchestrator.api.findings import Findings
-from quorate.orchestrator.experiment import preflight
+from quorate.orchestrator.experiment import preflight, starting_model
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.experiment.privacy_rules import privacy_warnings
 from quorate.orchestrator.formatting import counted, path_text
 from quorate.orchestrator.status_line import LOADING_S, Status
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.experiment import SiteData
-from quorate.schemas.objective import IN_WORDS
+from quorate.schemas.objective import FEWEST_CLASSES, IN_WORDS
+from quorate.schemas.splits import EarlierRun
 from quorate.workers.class_texts import name_warnings
 from quorate.workers.data import image_files
+from quorate.workers.data.image_contents import with_contents
 from quorate.workers.data.images import UNREADABLE_HINT
-from quorate.workers.data.owners import Owner, Owners, read_owners
+from quorate.workers.data.owners import Owner, Owners, read_images, read_owners
+from quorate.workers.data.run_split import Splitter
 from quorate.workers.data.train_test_overlap import find_overlap
 
 BATCH = 256
@@ -29,14 +32,16 @@ BATCH = 256
 def check_experiment(plan: Plan, environment: Settings, findings: Findings) -> None:
     """Check the data and the backbone."""
     experiment = plan.experiment
-    classes = experiment.model.classes or ()
+    classes = starting_model.classes_of(experiment, ())
     if experiment.data is None:
         sites = ", ".join(experiment.sites or ())
         findings.add_fact(f"the data are at {sites}: each owner checks them there with `quorate check site.yaml`")
     else:
         with findings.step("reading the data") as status:
             owners = preflight.read_owners(experiment, environment)
-            classes = classes or owners.classes
+            if earlier := starting_model.earlier_run(experiment):
+                owners = _owners_after(earlier, Splitter(experiment.data, experiment.seed), environment, findings)
+            classes = starting_model.classes_of(experiment, owners.classes)
             _check_images(owners, findings, status, decoded=experiment.data.params.get("on_unreadable") == "skip")
             findings.problems += preflight.data_problems(experiment, owners)
             for name in sorted(plan.method.named - {*owners.clients, *owners.held_out}):
@@ -52,6 +57,14 @@ def check_site(site: SiteData, environment: Settings, findings: Findings) -> Non
         owners = read_owners(site.data, seed=0, cache=environment.cache, site="site")
         _check_images(owners, findings, status, decoded=site.data.params.get("on_unreadable") == "skip")
         findings.warnings += name_warnings(owners.classes)
+
+
+def _owners_after(earlier: EarlierRun, splitter: Splitter, environment: Settings, findings: Findings) -> Owners:
+    """The owners with the split that they have in a run that starts from an earlier one."""
+    images = with_contents(read_images(splitter.data, environment.cache))
+    record, changes = splitter.decide(images, [earlier.split or Splitter(splitter.data, earlier.seed).guess(images)])
+    findings.warnings += starting_model.split_warnings(changes)
+    return splitter.owners(images, record)
 
 
 def _check_images(owners: Owners, findings: Findings, status: Status, *, decoded: bool) -> None:
@@ -131,7 +144,7 @@ def _check_backbone(plan: Plan, classes: tuple[str, ...], environment: Settings,
     with findings.step("loading the backbone", LOADING_S):
         fingerprint = preflight.backbone_fingerprint(plan.experiment)
         findings.facts.append(f"backbone {backbone.name}: fingerprint {fingerprint[:12]}")
-        if len(classes) > 1 or plan.experiment.objective == "captions":
+        if len(classes) >= FEWEST_CLASSES[plan.experiment.objective]:
             verdict = preflight.judge_classes(plan, classes, environment)
             findings.warnings += verdict.warnings
             findings.problems += filter(None, [verdict.refused])

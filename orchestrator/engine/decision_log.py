@@ -6,7 +6,7 @@ A replay applies the stored decisions through the same method, and sends nothing
 from collections.abc import Callable, Iterable
 
 from quorate.infra.runtime import Runtime
-from quorate.orchestrator.engine.events import adapters, record_lost, site_facts
+from quorate.orchestrator.engine.events import adapters, record_lost, site_facts, site_warnings
 from quorate.orchestrator.engine.increments import warn_of_latecomers
 from quorate.orchestrator.engine.publisher import Publisher
 from quorate.orchestrator.engine.refinement import Refinement
@@ -183,6 +183,8 @@ class DecisionLog:
         facts = site_facts(decision.site, decision.description) | named
         self.state.journal.record("joined", at, state.version, **facts)
         warn_of_latecomers(state, decision.description.clients, at)
+        for reason in site_warnings(self.versions.plan, decision.description):
+            self.state.journal.record("warned", at, state.version, reason=reason)
 
     def _commit(self, closed: Closed, at: float, refined: State | None = None) -> None:
         self.versions.commit(closed, at, refined)

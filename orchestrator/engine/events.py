@@ -1,12 +1,15 @@
 """Events of the journal that several parts of the engine record."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from typing import Any
 
 from pydantic import ValidationError
 
 from quorate.infra.stream import REFUSED, Entry
 from quorate.orchestrator.engine.run_state import RunState
+from quorate.orchestrator.experiment.plan import Plan
+from quorate.orchestrator.experiment.starting_model import split_warnings
+from quorate.orchestrator.privacy.budget import group_epsilon
 from quorate.orchestrator.storage.journal import Journal
 from quorate.schemas.decisions import Decision, read_entry
 from quorate.schemas.messages import Description, Manifest, TaskFailure
@@ -45,6 +48,18 @@ def adapters(method: Method, clients: Iterable[str]) -> dict[str, dict[str, str]
     """The fact `adapters`: the name of each client's adapter. No such fact if all clients train the same."""
     named = {client: name for client in clients if (name := method.adapter_of(client))}
     return {"adapters": named} if named else {}
+
+
+def site_warnings(plan: Plan, found: Description) -> Iterator[str]:
+    """What the description of a site, or of the pool, means for test images and for the privacy budget."""
+    yield from split_warnings(found.split_changes, found.site)
+    budget, clients = plan.privacy_budget, sum(split.train > 0 for split in found.clients.values())
+    if budget and found.site and clients > 1:
+        whole = group_epsilon(budget.spent(budget.participations, budget.spec.clip), clients)
+        yield (
+            f"epsilon {budget.spec.epsilon:g} holds for each client, but site {found.site} has {clients} clients: "
+            f"for all its images together epsilon is up to {whole:g}"
+        )
 
 
 def site_facts(site: str, found: Description) -> dict[str, Any]:

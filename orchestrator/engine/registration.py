@@ -82,6 +82,8 @@ def sites_joined_later(known: Collection[str], last: Commit) -> list[Event]:
 
 LARGEST: Final = 16 * 1024 * 1024
 """Most bytes of a description: the counts and names of very many clients."""
+LARGEST_OF_POOL: Final = 16 * LARGEST
+"""That of the pool also holds the record of the split, with 16 to 24 bytes per image."""
 
 
 @dataclass
@@ -97,7 +99,7 @@ def received(blobs: BlobStore, run: str, task: OpenTask, manifest: Manifest) -> 
     blob = manifest.outputs.get("description")
     if blob is None or manifest.run != run or not keys.is_output(blob, run, task):
         return "no description under a key that was granted"
-    found = _read(blobs, blob)
+    found = _read(blobs, blob, LARGEST if task.site else LARGEST_OF_POOL)
     if isinstance(found, str):
         return f"an unreadable description: {found}"
     return found if found.site == task.site else f"it described itself as {found.site or 'the pool'}"
@@ -163,8 +165,8 @@ def _most_common(prints: Iterable[str]) -> str | None:
     return counts[0][0] if counts and (len(counts) == 1 or counts[0][1] > counts[1][1]) else None
 
 
-def _read(blobs: BlobStore, blob: BlobRef) -> Description | str:
-    if blob.size > LARGEST:
+def _read(blobs: BlobStore, blob: BlobRef, largest: int) -> Description | str:
+    if blob.size > largest:
         return f"{blob.size} bytes are too many"
     try:
         return Description.model_validate_json(blobs.get(blob))

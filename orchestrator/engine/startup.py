@@ -3,7 +3,9 @@
 A run that has a version already continues with a replay instead (engine.replay).
 """
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager
+from functools import cached_property
 
 import torch
 
@@ -11,7 +13,7 @@ from quorate.infra.clock import VirtualClock
 from quorate.infra.runtime import Runtime
 from quorate.infra.stream import START
 from quorate.orchestrator.engine import awaited_clients
-from quorate.orchestrator.engine.events import adapters, read
+from quorate.orchestrator.engine.events import adapters, read, site_warnings
 from quorate.orchestrator.engine.liveness import LivenessMonitor
 from quorate.orchestrator.engine.publisher import OUTPUTS, Publisher
 from quorate.orchestrator.engine.registration import check_descriptions, classes_of, received, refusal
@@ -30,7 +32,9 @@ from quorate.schemas.decisions import Resent
 from quorate.schemas.errors import BlobCorrupt, BlobExists, BlobMissing, CodecError, ConfigError, RunFailed
 from quorate.schemas.experiment import Setting
 from quorate.schemas.messages import ALL, BlobRef, Description, Manifest, TaskFailure
+from quorate.schemas.objective import FEWEST_CLASSES
 from quorate.schemas.run_records import Commit, Event, OpenTask
+from quorate.schemas.splits import EarlierRun
 from quorate.workers.method import State
 from quorate.workers.pipeline import read_assignment, read_warnings
 from quorate.workers.tensors import Tensors, is_finite, unpack
@@ -67,6 +71,7 @@ class Startup:
         self.journal.record("started", now, 0, experiment=experiment.model_dump(mode="json"), **facts)
         descriptions = self.describe()
         setting = self.agree(descriptions)
+        descriptions = tuple(d.model_copy(update={"split": None}) for d in descriptions)  # the setting has it
         clients = {c: s.model_dump() for d in descriptions for c, s in d.clients.items()}
         self.journal.record(
             "described", self.clock.now(), 0, clients=clients,
@@ -76,6 +81,8 @@ class Startup:
             classes=setting.classes, fingerprint=setting.fingerprint, unknown=self.simulator.unknown(clients),
             missing=sorted(task.site or "pool" for task in self.missing), **adapters(self.plan.method, clients),
         )  # fmt: skip
+        for reason in (reason for d in descriptions for reason in site_warnings(self.plan, d)):
+            self.journal.record("warned", self.clock.now(), 0, reason=reason)
         ref = self.commits.put_setting(canonical(setting))
         state = self.start_from(self.init(ref, descriptions), setting)
         models = {group: self.commits.put_model(0, tensors) for group, tensors in state.tensors.items()}
@@ -96,7 +103,7 @@ class Startup:
 
         Raises RunFailed if fewer than `floor` clients would train.
         """
-        setting = self.commits.put_setting(canonical(Setting(experiment=self.plan.experiment)))
+        setting = self.commits.put_setting(canonical(Setting(experiment=self.plan.experiment, earlier=self._earlier)))
         sites: tuple[str | None, ...] = self.plan.experiment.sites or (None,)
         asked = sorted((self._task("describe", site) for site in sites), key=lambda task: task.task_id)
         answers = self.tasks.ask(asked, setting)
@@ -128,12 +135,14 @@ class Startup:
         if len(prints) > 1:
             raise RunFailed(f"run {self.run}: the workers hold {len(prints)} different backbones",
                             hint="same weights, architecture and preprocessing are needed everywhere")  # fmt: skip
-        named = self.plan.experiment.model.classes
-        has_classes = self.plan.experiment.objective != "captions"
-        classes = (named or classes_of(descriptions)) if has_classes else ()
-        if has_classes and len(classes) < 2:
-            raise RunFailed(f"run {self.run}: the sites have {len(classes)} class, at least 2 are needed")
-        return Setting(experiment=self.plan.experiment, classes=classes, fingerprint=prints[0])
+        experiment = self.plan.experiment
+        least = FEWEST_CLASSES[experiment.objective]
+        with self._failing_the_run():
+            classes = starting_model.classes_of(experiment, classes_of(descriptions)) if least else ()
+        if len(classes) < least:
+            raise RunFailed(f"run {self.run}: the sites have {len(classes)} class, at least {least} are needed")
+        split, earlier = (None, self._earlier) if experiment.sites else (descriptions[0].split, None)
+        return Setting(experiment=experiment, classes=classes, fingerprint=prints[0], split=split, earlier=earlier)
 
     def init(self, setting: BlobRef, descriptions: tuple[Description, ...]) -> State:
         """Version 0: the tensors of each group and its clients. A worker makes it because workers have the backbone."""
@@ -162,16 +171,27 @@ class Startup:
         path = agreed.experiment.start_from
         if path is None:
             return state
-        try:
+        with self._failing_the_run():
             adapter = starting_model.read(path)
             state = starting_model.with_model(state, adapter, agreed, self.plan.method)
-        except ConfigError as e:
-            raise RunFailed(f"run {self.run}: {e.message}", hint=e.hint) from None
         facts = adapter.facts.model_dump(mode="json", include={"run", "version", "sha256"})
         self.journal.record("continued", self.clock.now(), 0, **facts)
-        for reason in starting_model.warnings(adapter, agreed.experiment.seed, self.plan.method):
+        experiment = agreed.experiment
+        for reason in starting_model.warnings(adapter, experiment.seed, self.plan.method, experiment.model.prompts):
             self.journal.record("warned", self.clock.now(), 0, reason=reason)
         return state
+
+    @cached_property
+    def _earlier(self) -> EarlierRun | None:
+        with self._failing_the_run():
+            return starting_model.earlier_run(self.plan.experiment)
+
+    @contextmanager
+    def _failing_the_run(self) -> Iterator[None]:
+        try:
+            yield
+        except ConfigError as e:
+            raise RunFailed(f"run {self.run}: {e.message}", hint=e.hint) from None
 
     def _check_clients(self, assignment: Mapping[str, str], descriptions: tuple[Description, ...]) -> None:
         """Raises RunFailed if the method names clients that nobody has; warns if a missing site may have them."""

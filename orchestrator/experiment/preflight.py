@@ -18,6 +18,7 @@ from quorate.schemas.base import canonical
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment, Setting
 from quorate.schemas.names import unknown_names
+from quorate.schemas.objective import FEWEST_CLASSES
 from quorate.workers.class_texts import ClassCheck, check_classes
 from quorate.workers.data import owners as data_owners
 from quorate.workers.data.features import Features
@@ -118,7 +119,7 @@ def judge_classes(plan: Plan, classes: tuple[str, ...], environment: Settings) -
     """
     experiment = plan.experiment
     features = Features(load("quorate.workers.models", experiment.model.backbone), environment.cache)
-    class_names = experiment.model.classes or classes
+    class_names = starting_model.classes_of(experiment, classes)
     agreed = Setting(experiment=experiment, classes=class_names, fingerprint=features.backbone.fingerprint)
     setting = agree(agreed, features)
     if plan.method.learns_words or not plan.method.traits.cached or plan.method.traits.mixed or experiment.start_from:
@@ -133,13 +134,11 @@ def data_problems(experiment: Experiment, owners: Owners) -> Iterator[ConfigErro
     spec, listed = experiment.rounds, experiment.model.classes
     count = sum(len(owner.parts.train) > 0 for owner in owners.clients.values())
     unlisted = unknown_names(owners.classes, listed or owners.classes)
-    if unlisted and experiment.start_from:
-        yield ConfigError(f"start_from: the earlier model does not know {unlisted[0]!r}, a class of the data")
-    elif unlisted:
+    if unlisted:
         yield ConfigError(
             f"model.classes lacks {unlisted[0]!r}, a class of the data", hint="classes: null takes them all"
         )
-    if len(listed or owners.classes) == 1:
+    if len(listed or owners.classes) == 1 < FEWEST_CLASSES[experiment.objective] and not experiment.start_from:
         yield ConfigError(f"the data have a single class, {owners.classes[0]!r}: a classifier needs at least two")
     if experiment.evaluate.patience and not any(len(owner.parts.val) for owner in owners.clients.values()):
         yield ConfigError("evaluate.patience needs validation images, but no client has any", hint="leave it out")

@@ -1,17 +1,22 @@
 """The model of an earlier result as version 0 of a new run: the key `start_from` of an experiment.
 
-Only the model is taken over. Clients begin without private state, groups are found again, and so is everything that the
+The model and the split are taken over. Clients begin without private state, groups are found again, and so is what the
 server keeps beside the model. Moments that are part of the model go on if the earlier method had them too.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
+import torch
+
 from quorate.orchestrator.storage import run_folder
 from quorate.schemas.errors import ConfigError
-from quorate.schemas.experiment import Setting
+from quorate.schemas.experiment import Experiment, Setting
 from quorate.schemas.messages import ALL, VISITORS
+from quorate.schemas.names import reading, unknown_names
+from quorate.schemas.splits import EarlierRun, SplitChanges, SplitRecord
 from quorate.workers.adapter_file import Adapter, by_group
 from quorate.workers.method import Method, State
 from quorate.workers.tensors import Tensors
@@ -40,6 +45,38 @@ def read(path: str | Path) -> Adapter:
     return found
 
 
+def classes_of(experiment: Experiment, found: tuple[str, ...]) -> tuple[str, ...]:
+    """The classes of a run: those that it names, or else the earlier model's and then the others in its data.
+
+    Raises ConfigError.
+    """
+    if experiment.model.classes or experiment.start_from is None:
+        return experiment.model.classes or found
+    earlier = read(experiment.start_from).facts.classes
+    return (*earlier, *unknown_names(found, earlier))
+
+
+def earlier_run(experiment: Experiment) -> EarlierRun | None:
+    """What workers need to keep the split of the run that an experiment starts from. Raises ConfigError."""
+    if experiment.start_from is None:
+        return None
+    adapter = read(experiment.start_from)
+    split = None if experiment.sites else _split_of(adapter, run_folder.find_adapter(Path(experiment.start_from)))
+    return EarlierRun(run=adapter.facts.run, seed=adapter.facts.seed, split=split)
+
+
+def _split_of(adapter: Adapter, file: Path) -> SplitRecord | None:
+    """The record in the folder of the adapter's run. An export has none, but that folder may still be here."""
+    if (file.parent / run_folder.REPORT).is_file():  # `read` has checked that they belong together
+        return run_folder.read_split(file.parent)
+    folder = run_folder.FOLDER / adapter.facts.run
+    for name in (run_folder.ADAPTER, run_folder.BEST):
+        with suppress(ConfigError):
+            if read(folder / name).facts.sha256 == adapter.facts.sha256:
+                return run_folder.read_split(folder)
+    return None
+
+
 def with_model(state: State, adapter: Adapter, agreed: Setting, method: Method) -> State:
     """Version 0 of a method, with the adapter's tensors in place of the initial ones.
 
@@ -50,7 +87,10 @@ def with_model(state: State, adapter: Adapter, agreed: Setting, method: Method) 
     earlier, moments = by_group(adapter), tuple(filter(None, method.traits.means))
     models = {}
     for group, initial in state.tensors.items():
-        found = _model_for(group, earlier)
+        found = {
+            name: _with_new_classes(tensor, initial.get(name, tensor), adapter.facts.classes, agreed.classes or ())
+            for name, tensor in _model_for(group, earlier).items()
+        }
         if problem := _other_form(initial, found, moments):
             names = f"method {adapter.facts.method.name}) does not fit method {agreed.experiment.method.name}"
             raise ConfigError(f"start_from: the model of run {adapter.facts.run} ({names}: {problem}")
@@ -58,12 +98,34 @@ def with_model(state: State, adapter: Adapter, agreed: Setting, method: Method) 
     return replace(state, tensors=models)
 
 
-def warnings(adapter: Adapter, seed: int, method: Method) -> Iterator[str]:
-    """What the user may not expect of a run that starts from this adapter."""
-    if adapter.facts.seed != seed:
+def split_warnings(changes: SplitChanges | None, site: str | None = None) -> Iterator[str]:
+    """What the user should know about the test images of a run that starts from another one."""
+    if changes is None:
+        return
+    where = f" at {site}" if site else ""
+    if not changes.is_complete:
         yield (
-            f"run {adapter.facts.run} had seed {adapter.facts.seed}, and the seed decides the split: on the same data "
-            "the model may have trained on this run's test images (use the same seed)"
+            f"start_from: the split of an earlier run is not on record{where}; if it had some of these images, and "
+            "the data have changed since, the model may have trained on this run's test images"
+        )
+    elif changes.new:
+        yield (
+            f"start_from: the data{where} have changed (new images: {changes.new:,}); earlier images keep "
+            "their parts, but compare the accuracy with that of version 0, not with the earlier report"
+        )
+    if changes.not_tested:
+        yield (
+            f"start_from: the test{where} leaves out {changes.not_tested:,} of the images that the data set aside "
+            "for it, because the model learns or has learned from the same images"
+        )
+
+
+def warnings(adapter: Adapter, seed: int, method: Method, prompts: Sequence[str] = ()) -> Iterator[str]:
+    """What the user may not expect of a run that starts from this adapter. Its seed makes no difference."""
+    if prompts and tuple(prompts) != adapter.facts.prompts:
+        yield (
+            f"run {adapter.facts.run} had other prompts, so version 0 may differ from its model (leave out "
+            "model.prompts to keep them)"
         )
     if type(method).personal is not Method.personal:
         yield "start_from takes only the shared model, so personal ones start again (more rounds.versions keep them)"
@@ -77,9 +139,9 @@ def _mismatch(adapter: Adapter, agreed: Setting, method: Method) -> str:
         return f"belongs to another backbone: {facts.backbone.name} {there}, but this run has {here}"
     if facts.objective != agreed.experiment.objective:
         return f"has the objective {facts.objective}, but this run has {agreed.experiment.objective}"
-    if different := sorted(set(classes) ^ set(facts.classes)):
-        return f"{'lacks' if different[0] in classes else 'also has'} the class {different[0]!r}"
-    if classes != facts.classes:
+    if dropped := unknown_names(facts.classes, classes):
+        return f"also has the class {dropped[0]!r}"
+    if len(classes) == len(facts.classes) and list(map(reading, classes)) != list(map(reading, facts.classes)):
         return "has its classes in another order; leave out model.classes to take it over"
     if method.traits.seeded and facts.seed != agreed.experiment.seed:
         return f"only means something with its seed, {facts.seed}"
@@ -90,6 +152,22 @@ def _model_for(group: str, earlier: dict[str, Tensors]) -> Tensors:
     """The earlier model of a group: its own, else the one for everybody."""
     everybody = earlier.get(VISITORS, earlier.get(ALL, {}))
     return everybody if group == ALL else earlier.get(group, everybody)
+
+
+def _with_new_classes(
+    tensor: torch.Tensor, initial: torch.Tensor, earlier: Sequence[str], classes: Sequence[str]
+) -> torch.Tensor:
+    """The tensor with the initial values for new classes, if it has an axis of classes. Others keep theirs by name."""
+    if tensor.shape == initial.shape or tensor.dim() != initial.dim():
+        return tensor
+    index = {reading(name): i for i, name in enumerate(classes)}
+    places = [*(index[reading(name)] for name in earlier), len(classes)]  # with several labels a neutral text is last
+    axes = []
+    for old, new in zip(tensor.shape, initial.shape, strict=True):
+        if old != new and (old - len(earlier), new - len(classes)) not in ((0, 0), (1, 1)):
+            return tensor
+        axes.append(torch.arange(old) if old == new else torch.tensor(places[:old]))
+    return initial.index_put(torch.meshgrid(*axes, indexing="ij"), tensor)
 
 
 def _other_form(initial: Tensors, found: Tensors, moments: tuple[str, ...]) -> str:

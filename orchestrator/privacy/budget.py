@@ -7,7 +7,7 @@ comes from the library dp-accounting.
 
 from bisect import bisect_right
 from dataclasses import dataclass
-from math import sqrt
+from math import ceil, sqrt
 from types import ModuleType
 
 from quorate.infra.settings import require_extra
@@ -52,6 +52,11 @@ class Budget:
 def epsilon(noise_multiplier: float, releases: int, delta: float) -> float:
     """The epsilon of one or more releases of a Gaussian mechanism."""
     return float(_library().get_epsilon_gaussian(noise_multiplier / sqrt(releases), delta))
+
+
+def group_epsilon(spent: PrivacySpent, norms: int) -> float:
+    """Epsilon, rounded up, for a change that moves a sum by several clipping norms, as a site's clients together do."""
+    return ceil(100 * epsilon(spent.noise_multiplier / norms, spent.participations, spent.delta)) / 100
 
 
 def _library() -> ModuleType:

@@ -148,7 +148,7 @@ def test_what_a_run_leaves_says_what_it_is(images: Path, tmp_path: Path) -> None
     made = small(images)
     folder = run_folder.save(run(made, tmp_path), made, tmp_path / "runs")
     assert sorted(p.name for p in folder.iterdir()) == [
-        "adapter.safetensors", "best.safetensors", "experiment.yaml", "journal.jsonl", "report.json",
+        "adapter.safetensors", "best.safetensors", "experiment.yaml", "journal.jsonl", "report.json", "split.json",
     ]  # fmt: skip
     with safe_open(str(folder / "adapter.safetensors"), "pt") as f:
         facts = {k: json.loads(v) for k, v in f.metadata().items()}

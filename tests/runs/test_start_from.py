@@ -2,6 +2,7 @@
 
 import shutil
 from collections.abc import Iterator
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -10,11 +11,14 @@ import torch
 from click.testing import CliRunner
 
 import quorate
+from quorate.infra import settings
+from quorate.infra.blobs import FileBlobs
 from quorate.orchestrator.cli.app import quorate as command
-from quorate.orchestrator.experiment import starting_model
+from quorate.orchestrator.experiment import preflight, starting_model
 from quorate.orchestrator.storage.journal import read_journal
+from quorate.orchestrator.storage.run_folder import SPLIT, read_split
 from quorate.schemas.adapter import AdapterFacts
-from quorate.schemas.base import Choice
+from quorate.schemas.base import Choice, canonical
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Setting
 from quorate.schemas.messages import ALL, VISITORS
@@ -22,6 +26,7 @@ from quorate.workers.adapter_file import Adapter, flatten_groups
 from quorate.workers.method import Method, State
 from quorate.workers.plugins import load, names
 from quorate.workers.tensors import Tensors, fingerprint
+from tests.runs import here
 from tests.toys import experiment as toy_experiment
 from tests.toys import paint, setting
 
@@ -51,10 +56,31 @@ def asked(**changes: Any) -> dict[str, Any]:
     }
 
 
-@pytest.mark.parametrize("seed", [0, 1])
-def test_another_seed_gets_a_warning_about_the_split(folder: Path, seed: int) -> None:
-    result = quorate.run(asked(start_from="first"), seed=seed, rounds={"versions": 0}, verbose=False)
-    assert any("trained on this run's test images" in w for w in result.details.warnings) == (seed != 0)
+@pytest.mark.parametrize("start", ["first", "copy.safetensors"])
+def test_another_seed_and_another_cache_keep_the_split(
+    folder: Path, monkeypatch: pytest.MonkeyPatch, start: str
+) -> None:
+    first = quorate.load("first")
+    shutil.copy(first.adapter_file, "copy.safetensors")
+    monkeypatch.setenv("QUORATE_CACHE", str(folder / "other-cache"))
+    result = quorate.run(asked(start_from=start), seed=1, rounds={"versions": 0}, verbose=False)
+    assert read_split(result.folder) == read_split(first.folder) is not None
+    assert result.accuracy == first.accuracy and not any("start_from" in w for w in result.details.warnings)
+
+
+def test_a_run_without_a_record_of_its_split_gets_a_warning(folder: Path) -> None:
+    shutil.copytree("runs/first", "old", ignore=shutil.ignore_patterns(SPLIT))
+    result = quorate.run(asked(start_from="old"), rounds={"versions": 0}, verbose=False)
+    for warnings in (result.details.warnings, quorate.check(asked(start_from="old")).warnings):
+        assert any("may have trained on this run's test images" in w for w in warnings)
+
+
+def test_the_prompts_stay_unless_the_experiment_names_others(folder: Path) -> None:
+    model = {"backbone": TOY, "prompts": ["a sketch of {}"]}
+    other = quorate.run(asked(start_from="first", model=model), rounds={"versions": 0}, verbose=False)
+    same = quorate.run(asked(start_from=other), rounds={"versions": 0}, verbose=False)
+    assert starting_model.read(same.adapter_file).facts.prompts == ("a sketch of {}",)
+    assert [any("other prompts" in w for w in r.details.warnings) for r in (other, same)] == [True, False]
 
 
 def test_version_0_is_the_model_of_the_earlier_run(folder: Path) -> None:
@@ -88,15 +114,26 @@ def test_owners_with_fewer_classes_go_on_with_those_of_the_model(folder: Path) -
     assert quorate.run(asked(start_from="first", data=data), verbose=False).classes == ("amber", "blue", "green")
     data["params"] = {"root": "images"}
     less = quorate.run(asked(data={**data, "params": {"root": "fewer"}}), name="less", verbose=False)
-    with pytest.raises(ConfigError, match="the earlier model does not know 'green', a class of the data"):
-        quorate.run(asked(start_from=less, data=data), verbose=False)
+    more = quorate.run(asked(start_from=less, data=data), verbose=False)
+    assert more.classes == ("amber", "blue", "green")
+    assert any("new images: 30" in w for w in more.details.warnings)
+
+
+def test_a_linear_head_keeps_its_rows_by_name_and_a_new_class_starts_as_in_a_first_run(folder: Path) -> None:
+    def head(**changes: Any) -> torch.Tensor:
+        return starting_model.read(quorate.run(asked(method="fedavg"), verbose=False, **changes).adapter_file).tensors[
+            "weight"
+        ]
+
+    wider = {"model": {"backbone": TOY, "classes": ["green", "red", "amber", "blue"]}, "rounds": {"versions": 0}}
+    trained, fresh, grown = head(name="linear"), head(**wider), head(start_from="linear", **wider)
+    assert torch.equal(grown, torch.stack([trained[2], fresh[1], trained[0], trained[1]]))
 
 
 @pytest.mark.parametrize(
     ("changes", "reason"),
     [
         ({"model": {"backbone": {"name": TOY, "params": {"seed": 1}}}}, "belongs to another backbone"),
-        ({"model": {"backbone": TOY, "classes": ["amber", "blue", "green", "red"]}}, "lacks the class 'red'"),
         ({"model": {"backbone": TOY, "classes": ["blue", "amber", "green"]}}, "classes in another order"),
         ({"method": "fedavg"}, r"\(method fedclip\) does not fit method fedavg: gate.bias is not part of it"),
         ({"method": "local_only"}, "it has no shared model"),
@@ -108,14 +145,34 @@ def test_what_does_not_fit_is_refused_before_the_run(folder: Path, changes: dict
     assert not (folder / "runs" / "refused").exists()
 
 
+def test_a_run_that_goes_on_with_changed_files_ends_with_the_same_model(tmp_path: Path) -> None:
+    planned = toy_experiment(
+        paint(tmp_path / "images"), rounds={"versions": 2, "in_flight": 2, "quorum": 2, "floor": 2}
+    )
+    undisturbed = here.run(planned, tmp_path / "calm").report
+    _, last = here.stopped(planned, tmp_path, 1)
+    shutil.rmtree(tmp_path / "cache")
+    for path in paint(tmp_path / "more", per_class=12).glob("*/*/01?.png"):
+        path.rename(tmp_path / "images" / path.parent.relative_to(tmp_path / "more") / f"00{path.name}")
+    blobs, environment = FileBlobs(tmp_path / "blobs"), settings.read().model_copy(update={"cache": tmp_path / "cache"})
+    preflight.check_same_split(planned, last, blobs, environment)
+    of_0_3 = last.model_copy(update={"setting": blobs.put("old", canonical(Setting(experiment=planned)))})
+    with pytest.raises(ConfigError, match="the data have changed since run"):
+        preflight.check_same_split(planned, of_0_3, blobs, environment)
+    report = here.run(planned, tmp_path).report
+    assert (report.adapter_sha256, report.accuracy) == (undisturbed.adapter_sha256, undisturbed.accuracy)
+
+
 OF = setting(toy_experiment(seed=3))
 
 
-def started(method: Method, models: dict[str, Tensors], *, seed: int = 3, name: str = "m") -> State:
+def started(
+    method: Method, models: dict[str, Tensors], *, seed: int = 3, name: str = "m", classes: tuple[str, ...] = OF.classes
+) -> State:
     """Version 0 of a method that starts from these models."""
     tensors = flatten_groups(models)
     facts = AdapterFacts(
-        method={"name": name}, classes=OF.classes, prompts=("a {}",), backbone={"name": "toy"}, run="earlier",
+        method={"name": name}, classes=classes, prompts=("a {}",), backbone={"name": "toy"}, run="earlier",
         backbone_fingerprint=OF.fingerprint, seed=seed, version=7, sha256=fingerprint(tensors),
     )  # type: ignore[arg-type]  # fmt: skip
     agreed = Setting(experiment=OF.experiment, classes=OF.classes, fingerprint=OF.fingerprint)
@@ -127,6 +184,9 @@ def test_every_method_goes_on_from_its_own_model(name: str) -> None:
     method: Method = load("quorate.workers.methods", Choice(name=name))
     models = {g: {k: t + 1 for k, t in model.items()} for g, model in method.init(OF).tensors.items()}
     assert fingerprint(flatten_groups(started(method, models).tensors)) == fingerprint(flatten_groups(models))
+    fewer = replace(OF, classes=OF.classes[1:], texts=OF.texts[1:])
+    for group, model in started(method, method.init(fewer).tensors, classes=fewer.classes).tensors.items():
+        assert {k: t.shape for k, t in model.items()} == {k: t.shape for k, t in models[group].items()}
 
 
 def test_groups_start_from_the_model_for_everybody_and_moments_anew() -> None:

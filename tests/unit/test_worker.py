@@ -6,6 +6,7 @@ from pathlib import Path
 import pytest
 import structlog
 import torch
+from PIL import Image
 
 from quorate.infra.blobs import readable
 from quorate.infra.clock import VirtualClock
@@ -542,7 +543,7 @@ def test_a_new_run_sees_the_images_that_are_there_now(tmp_path: Path, at_a_site:
     assert _described(bench, "t1").clients[name].train == 18  # 3 classes of 10 images, 6 of each to train on
     shutil.rmtree(root / "flat" / "green")
     for i in range(5):
-        shutil.copy(root / "flat" / "blue" / "000.png", root / "flat" / "blue" / f"new{i}.png")
+        Image.new("RGB", (8, 8), (i, 0, 255)).save(root / "flat" / "blue" / f"new{i}.png")
     assert _described(bench, "t2").clients[name].train == 15  # 10 and 15 images
     assert _trained_on(bench, "t3", bench.model(), name) == 15
 

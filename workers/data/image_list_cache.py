@@ -42,7 +42,7 @@ class ImageListCache:
 
     def get(self, key: str, read: Callable[[], Images], *, refresh: bool) -> Images:
         """The list under a key. If there is none, or with refresh, `read` makes a new one, which is stored."""
-        if not refresh and (stored := self._load(key)):
+        if not refresh and (stored := self.load(key)):
             return stored
         images = read()
         with suppress(OSError):  # each process then has a list of its own
@@ -51,7 +51,8 @@ class ImageListCache:
             write_whole(self._path(key), gzip.compress(json.dumps(_to_json(images)).encode(), 1))
         return images
 
-    def _load(self, key: str) -> Images | None:
+    def load(self, key: str) -> Images | None:
+        """The list under a key, if there is one."""
         try:
             return _from_json(dict(json.loads(gzip.decompress(self._path(key).read_bytes()))))
         except (OSError, EOFError, zlib.error, ValueError, TypeError, KeyError):  # missing or damaged
@@ -70,8 +71,6 @@ class ImageListCache:
 def _to_json(images: Images) -> dict[str, Any]:
     values = {field.name: getattr(images, field.name) for field in fields(Images)}
     paths = {name: [str(path) for path in values[name]] for name in ("paths", "skipped")}
-    if not images.texts:  # a worker of an older Quorate may share the cache
-        del values["objective"], values["texts"]
     return values | paths | {"labels": images.labels.tolist()}
 
 

@@ -47,6 +47,8 @@ class Images:
     splits: domains with the name of a part of a split, e.g. `test`. They may be either.
     texts: all labels or all captions of each image, unless the objective is `single_label`. `labels` then only serves
     to divide the images.
+    names: the original name of each file, if the data set is not in their order.
+    contents, stamps: a hash of each file, and a sign of its last change. Empty until `image_contents` adds them.
     """
 
     paths: tuple[Path, ...]
@@ -62,6 +64,9 @@ class Images:
     splits: tuple[str, ...] = ()
     objective: Objective = "single_label"
     texts: tuple[tuple[str, ...], ...] = ()
+    names: tuple[str, ...] = ()
+    contents: tuple[str, ...] = ()
+    stamps: tuple[str, ...] = ()
 
     def __len__(self) -> int:
         return len(self.paths)
@@ -79,6 +84,9 @@ class Images:
             groups=tuple(self.groups[i] for i in chosen) if self.groups else (),
             objective=self.objective,
             texts=tuple(self.texts[i] for i in chosen) if self.texts else (),
+            names=tuple(self.names[i] for i in chosen) if self.names else (),
+            contents=tuple(self.contents[i] for i in chosen) if self.contents else (),
+            stamps=tuple(self.stamps[i] for i in chosen) if self.stamps else (),
         )
 
     def class_counts(self) -> Indices:
@@ -92,7 +100,7 @@ class Images:
 class ListedImage(NamedTuple):
     """One image as a data set lists it. client, part: given for all images of a data set, or for none.
 
-    at: where it is listed, as the beginning of an error message.
+    at: where it is listed, as the beginning of an error message. name: of the original file, if `path` is a copy.
     """
 
     domain: str
@@ -101,6 +109,7 @@ class ListedImage(NamedTuple):
     client: str | None = None
     part: Part | None = None
     at: str = ""
+    name: str = ""
 
 
 def build_images(listed: Sequence[ListedImage], skipped: Sequence[Path] = ()) -> Images:
@@ -122,6 +131,7 @@ def build_images(listed: Sequence[ListedImage], skipped: Sequence[Path] = ()) ->
         clients=tuple(clients[image.client] for image in listed if image.client is not None),
         parts=tuple(image.part for image in listed if image.part is not None),
         skipped=tuple(skipped),
+        names=tuple(image.name for image in listed) if all(image.name for image in listed) else (),
     )
 
 

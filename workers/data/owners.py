@@ -1,6 +1,6 @@
 """Divides images among owners: clients, which train, and owners of held-out domains, which are only evaluated."""
 
-from collections.abc import Collection
+from collections.abc import Collection, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
 from pathlib import Path
@@ -36,6 +36,11 @@ class Owner:
     def folders(self) -> tuple[Path, ...]:
         """The folders that contain its images."""
         return tuple(sorted({path.parent for path in self.images.paths}))
+
+    def moved_to(self, paths: Sequence[Path | None]) -> "Owner":
+        """The same owner with these files for its images, and without the images that have none."""
+        rest = self.without([i for i, path in enumerate(paths) if path is None])
+        return replace(rest, images=replace(rest.images, paths=tuple(filter(None, paths))))
 
     def without(self, removed: Collection[int]) -> "Owner":
         """The same owner without some of its images."""
@@ -169,9 +174,17 @@ def _split(data: Data, name: str, images: Images, seed: int) -> Parts:
     if images.parts:
         return predefined(images.parts)
     if data.split == "permutation":
-        return permuted(len(images), seed)
+        return _in_order_of_names(permuted(len(images), seed), images)
     generator = np.random.default_rng(derive(seed, name, "split"))
     return grouped(images.groups, generator) if images.groups else stratified(images.labels, generator)
+
+
+def _in_order_of_names(parts: Parts, images: Images) -> Parts:
+    """The parts that the images would have in folders, where they are sorted by domain, class and name."""
+    if not images.names:
+        return parts
+    order = np.lexsort((np.array(images.names), images.labels, np.array(images.domains)))
+    return Parts(*(np.sort(order[part]) for part in (parts.train, parts.val, parts.test)))
 
 
 def _held_out_domains(hold_out: tuple[str, ...], images: Images) -> list[str]:

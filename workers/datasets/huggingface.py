@@ -136,9 +136,10 @@ class HuggingFace:
                 if column is not None
             }
             path = _file(row[p.image] or {}, folder, at)
+            name = Path(row[p.image].get("path") or "").name
             texts = self._texts(dataset.features[self.texts], row[self.texts], at) if self.texts else [values["label"]]
             for text in texts or [""]:
-                yield ListedImage(values.get("domain", NO_DOMAIN), text, path, values.get("client"), at=at)
+                yield ListedImage(values.get("domain", NO_DOMAIN), text, path, values.get("client"), at=at, name=name)
 
     def _texts(self, feature: Any, value: Any, at: str) -> list[str]:
         """The labels or captions in one cell. Raises DataError."""

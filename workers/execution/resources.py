@@ -14,20 +14,23 @@ import structlog
 import torch
 from pydantic import ValidationError
 
-from quorate.schemas import experiment
-from quorate.schemas.base import Choice, canonical, digest
+from quorate.schemas.base import Choice, canonical
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.experiment import Experiment
-from quorate.schemas.messages import BlobRef, Ref
+from quorate.schemas.experiment import Setting as SentSetting
+from quorate.schemas.messages import BlobRef, Ref, Task
 from quorate.schemas.names import reading
+from quorate.schemas.splits import SplitChanges, SplitRecord
 from quorate.schemas.validation_errors import error_text
 from quorate.workers.data import lazy_images
 from quorate.workers.data.features import Features
-from quorate.workers.data.image_list_cache import FileId, ImageListCache
+from quorate.workers.data.image_contents import ImageTracker
+from quorate.workers.data.image_list_cache import FileId
 from quorate.workers.data.images import Images, Indices
-from quorate.workers.data.owners import Owner, Owners, owners_of, read_images
+from quorate.workers.data.owners import Owner, Owners
 from quorate.workers.data.train_test_split import all_for_testing
 from quorate.workers.execution.blob_client import BlobClient
+from quorate.workers.execution.run_data import RunData
 from quorate.workers.execution.site import Site
 from quorate.workers.execution.targets import targets
 from quorate.workers.method import Examples
@@ -58,8 +61,9 @@ class Resources:
         self.cache, self.site, self.blobs = cache, site, blobs or BlobClient()
         self.allowed = (*site.data.plugins, *site.data.endpoints) if site else None
         self._features: dict[bytes, Features] = {}
-        self._owners: dict[str, tuple[FileId, Owners]] = {}
-        self._image_lists = ImageListCache(cache / "listings")
+        self._owners: dict[str, tuple[FileId, SplitRecord | None, Owners]] = {}
+        self._trackers: WeakKeyDictionary[Owner, ImageTracker] = WeakKeyDictionary()
+        self._sent: dict[str, SentSetting] = {}
         self._available: WeakKeyDictionary[Owner, tuple[ModifiedTimes, Owner | None]] = WeakKeyDictionary()
         self._settings: dict[str, Setting] = {}
         self._public: dict[bytes, Owner] = {}
@@ -67,12 +71,12 @@ class Resources:
         self._encoded: WeakKeyDictionary[Owner, dict[str, torch.Tensor]] = WeakKeyDictionary()
         self._labels: WeakKeyDictionary[Owner, tuple[tuple[str, ...], torch.Tensor]] = WeakKeyDictionary()
 
-    def read_setting(self, ref: Ref) -> experiment.Setting:
+    def read_setting(self, ref: Ref) -> SentSetting:
         """A task's setting as it was sent, perhaps before the run has agreed on it. Raises BlobError, ConfigError."""
         try:
-            return experiment.Setting.model_validate_json(self.blobs.get(ref))
+            return _cached(self._sent, ref.blob.sha256, lambda: SentSetting.model_validate_json(self.blobs.get(ref)))
         except ValidationError as e:
-            raise ConfigError(f"the setting is not understood: {error_text(e, experiment.Setting)}") from None
+            raise ConfigError(f"the setting is not understood: {error_text(e, SentSetting)}") from None
 
     def setting(self, ref: Ref) -> Setting:
         """A task's agreed setting, with this worker's backbone. Raises BlobError, ConfigError, PluginError."""
@@ -102,46 +106,66 @@ class Resources:
             lambda: Features(load("quorate.workers.models", backbone, allowed=self.allowed), self.cache),
         )
 
-    def owners(self, experiment: Experiment, run: str = "", *, refresh: bool = False) -> Owners:
-        """The owners of the data here, as they were when the run began. refresh: it begins now, so read the data again.
+    def begin(self, setting: SentSetting, run: str) -> tuple[Owners, SplitRecord | None, SplitChanges | None]:
+        """Read and split the data for a run that begins: its owners, and what `RunData.begin` returns.
 
         Raises DataError, PluginError, ConfigError.
         """
-        data = self.site.data.data if self.site else experiment.data
-        if data is None:
-            raise ConfigError("the experiment is for sites, but this worker belongs to none")
-        name = self.site.name if self.site else None
-        key = digest(canonical([run, name, experiment.seed, data.model_dump(mode="json")]))
-        file_id, known = self._owners.get(key, (None, None))
-        if known and not refresh and self._image_lists.file_id(key) in (file_id, None):
+        data = RunData(setting, run, self.cache, self.site)
+        record, changes = data.begin()
+        self._owners.pop(data.key, None)
+        return self._owners_of(setting.model_copy(update={"split": record}), run), record, changes
+
+    def owners_in(self, task: Task) -> Owners:
+        """The owners here, as they were when the task's run began. Raises DataError, PluginError, ConfigError."""
+        return self._owners_of(self.read_setting(task.setting), task.run)
+
+    def owners(self, experiment: Experiment, run: str = "", *, refresh: bool = False) -> Owners:
+        """The owners in a run that starts from no other. refresh: it begins now, so read the data again.
+
+        Raises DataError, PluginError, ConfigError.
+        """
+        setting = SentSetting(experiment=experiment)
+        return self.begin(setting, run)[0] if refresh else self._owners_of(setting, run)
+
+    def _owners_of(self, setting: SentSetting, run: str) -> Owners:
+        data = RunData(setting, run, self.cache, self.site)
+        list_id, record, known = self._owners.get(data.key, (None, None, None))
+        if known and data.list_id() in (list_id, None) and setting.split in (record, None):
             return known
-        # Any plugin may be named here: in the pool the experiment names it, at a site the site itself.
-        images = self._image_lists.get(key, lambda: read_images(data, self.cache), refresh=refresh)
-        owners = owners_of(images, data, seed=experiment.seed, site=name)
-        owners.check_objective(experiment.objective)
+        owners, tracker = data.owners()
+        self._trackers.update(dict.fromkeys((owners.clients | owners.held_out).values(), tracker))
         if skipped := owners.skipped:  # the names stay on this machine; only their number is sent
             log.warning("skipped images", count=len(skipped), files=[str(f) for f in skipped[:MAX_LOGGED]])
-        self._owners.pop(key, None)
-        return _cached(self._owners, key, lambda: (self._image_lists.file_id(key), owners))[1]
+        self._owners.pop(data.key, None)
+        return _cached(self._owners, data.key, lambda: (data.list_id(), setting.split, owners))[2]
 
     def available(self, owner: Owner, modified: dict[Path, int] | None = None) -> Owner:
-        """The owner without the images that were deleted since the run began.
+        """The owner with its images where they are now, without those that were deleted since the run began.
 
         Files are checked one by one only if one of their folders was modified. modified: the times of folders that the
         current task has looked up already, because its clients may share thousands of them.
         """
         modified = {} if modified is None else modified
-        modified |= {folder: _modified(folder) for folder in owner.folders if folder not in modified}
-        before, rest = self._available.get(owner, (None, None))
-        now = tuple(modified[folder] for folder in owner.folders)
+        before, current = self._available.get(owner, (None, None))
+        folders = dict.fromkeys((*owner.folders, *current.folders)) if current else owner.folders
+        modified |= {folder: _modified(folder) for folder in folders if folder not in modified}
+        now = tuple(modified[folder] for folder in folders)
         if before != now:
-            deleted = [i for i, path in enumerate(owner.images.paths) if not path.exists()]
-            if deleted:
-                log.warning("images were deleted", who=owner.name, count=len(deleted))
-                self._encoded.pop(owner, None)
-            rest = owner.without(deleted) if deleted else None
-            self._available[owner] = (now, rest)
-        return rest or owner
+            current = self._changed(owner)
+            self._available[owner] = (now, current)
+        return current or owner
+
+    def _changed(self, owner: Owner) -> Owner | None:
+        """The owner after files were moved or deleted; None if all are in their places."""
+        listed, tracker = owner.images.paths, self._trackers.get(owner)
+        paths = tracker.find(listed) if tracker else [path if path.exists() else None for path in listed]
+        if tuple(paths) == listed:
+            return None
+        if None in paths:
+            log.warning("images were deleted", who=owner.name, count=paths.count(None))
+        self._encoded.pop(owner, None)
+        return owner.moved_to(paths)
 
     def encode(self, setting: Setting, owners: Sequence[Owner]) -> int:
         """Encode the images of several owners together, which is much faster than one owner after the other.

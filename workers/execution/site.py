@@ -21,7 +21,7 @@ from quorate.schemas.base import Choice, canonical, digest
 from quorate.schemas.errors import ConfigError, DataError, StoreError
 from quorate.schemas.experiment import Data, SiteData
 from quorate.schemas.validation_errors import parse
-from quorate.workers.data.owners import read_owners
+from quorate.workers.data.owners import Owners, read_owners
 from quorate.workers.execution.heartbeat import repeating
 from quorate.workers.plugins import absolute_paths, load, plugin_class, typed_params
 
@@ -72,6 +72,17 @@ def check_site(path: Path, name: str, cache: Path) -> SiteData:
         e.message = f"site {name}: {e.message}"
         raise
     return site
+
+
+def shared_domains(owners: Owners, site: SiteData | None) -> dict[str, tuple[str, ...]]:
+    """The domains that runs learn, by owner. Folders may be named after people, so a site must opt in.
+
+    Without that it only names the domains after which it has named owners anyway. site: None for the pool.
+    """
+    partition = site.data.partition if site else None
+    shares_all = site is None or site.share_domains or (partition and partition.name == "by_domain")
+    named = owners.clients | owners.held_out if shares_all else owners.held_out
+    return {name: owner.domains for name, owner in named.items()}
 
 
 @dataclass(frozen=True)

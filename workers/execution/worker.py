@@ -47,7 +47,7 @@ from quorate.workers.execution.failures import machine_fault, redact_urls, task_
 from quorate.workers.execution.heartbeat import HEARTBEAT_S, INTERVAL_S, repeating, report
 from quorate.workers.execution.private_state import PrivateBlobs, PrivateFiles, PrivateStore
 from quorate.workers.execution.resources import Resources
-from quorate.workers.execution.site import Site
+from quorate.workers.execution.site import Site, shared_domains
 from quorate.workers.method import Merged, Method, State
 from quorate.workers.pipeline import Codec, expected_size, open_update, write_state
 from quorate.workers.plugins import load
@@ -141,7 +141,7 @@ class Worker:
     def _attempt(self, message: Task | TaskReference, started: float, sender: str | None) -> tuple[Author, str]:
         try:
             task = fetch_task(message, self._blobs)
-            output = self._execute(task)
+            output = self._describe(task, sender) if task.kind == "describe" else self._execute(task)
         except Exception as e:  # whatever a plugin or a library raises fails this task, not the worker
             if self.files and type(e) in (BlobError, StoreError):
                 raise
@@ -161,8 +161,6 @@ class Worker:
         return "manifest", to_loop(manifest, sender)
 
     def _execute(self, task: Task) -> TaskOutput:
-        if task.kind == "describe":
-            return self._describe(task)
         setting, method = self._prepare(task)
         if task.kind == "init":
             return self._init(task, setting, method)
@@ -174,7 +172,7 @@ class Worker:
 
     def _by_variant(self, task: Task, setting: Setting, method: Method) -> TaskOutput:
         """Train or evaluate clients whose models take different inputs."""
-        held_out = self._resources.owners(setting.experiment, task.run).held_out
+        held_out = self._resources.owners_in(task).held_out
         slots: dict[Method, list[ClientSlot]] = {}
         for slot in task.clients:
             variant = method.variant(task.group, "" if slot.client in held_out else slot.client)
@@ -211,7 +209,7 @@ class Worker:
             setting = self._resources.setting(task.setting)
             method: Method = load("quorate.workers.methods", setting.experiment.method, allowed=self._resources.allowed)
             if task.clients:
-                self._resources.owners(setting.experiment, task.run)
+                self._resources.owners_in(task)
             if task.kind != "init" or not self.shared:
                 training_device.check(setting.experiment)
         return setting, method
@@ -226,20 +224,24 @@ class Worker:
                 raise
             raise WorkerFault(f"the machine {socket.gethostname()} lacks something that the run needs: {e}") from e
 
-    def _describe(self, task: Task) -> TaskOutput:
+    def _describe(self, task: Task, sender: str | None) -> TaskOutput:
         """Upload which clients, classes and domains there are here, and with how many images."""
-        experiment = self._resources.read_setting(task.setting).experiment
+        setting = self._resources.read_setting(task.setting)
+        experiment = setting.experiment
         if self.site and ":" not in experiment.method.name:  # a site that does not consent says so before the rounds
             load("quorate.workers.methods", experiment.method, allowed=self._resources.allowed)
-        owners = self._resources.owners(experiment, task.run, refresh=True)
+        owners, record, changes = self._resources.begin(setting, task.run)
+        is_old_loop = sender == "" or (sender or "").startswith(("0.2.", "0.3."))
         description = Description(
             site=self.site.name if self.site else None,
             clients={name: _count(owner) for name, owner in owners.clients.items()},
             held_out={name: _count(owner) for name, owner in owners.held_out.items()},
             classes=owners.classes,
             skipped=len(owners.skipped),
-            domains={name: owner.domains for name, owner in (owners.clients | owners.held_out).items()},
+            domains=shared_domains(owners, self.site.data if self.site else None),
             fingerprint=self._resources.features(experiment.model.backbone).backbone.fingerprint,
+            split=None if is_old_loop else record,
+            split_changes=changes,
         )
         uploaded, _ = self._blobs.upload(task.outputs["description"], canonical(description))
         return TaskOutput(outputs={"description": uploaded})

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.names import reading
+from quorate.schemas.splits import SplitRecord
 from quorate.workers.data.decoding import FORMAT_NAMES, decode, find_images
 from quorate.workers.plugins import plugin_class
 
@@ -40,12 +41,15 @@ class Picture:
         return reading(self.label) == reading(self.predicted)
 
 
-def of_test_splits(experiment: Experiment, cache: Path, plugins: Collection[str] | None) -> list[Labelled]:
-    """The test images of a run whose data are on this machine.
+def of_test_splits(
+    experiment: Experiment, cache: Path, plugins: Collection[str] | None, split: SplitRecord | None = None
+) -> list[Labelled]:
+    """The test images of a run whose data are on this machine. split: its record.
 
     plugins: those from outside Quorate that may be loaded; None allows all. Raises ConfigError, DataError.
     """
-    from quorate.workers.data.owners import read_owners  # noqa: PLC0415
+    from quorate.workers.data.owners import read_images  # noqa: PLC0415
+    from quorate.workers.data.run_split import Splitter, as_in_0_3  # noqa: PLC0415
 
     if experiment.data is None:
         raise ConfigError(
@@ -54,7 +58,12 @@ def of_test_splits(experiment: Experiment, cache: Path, plugins: Collection[str]
     for family, choice in (("datasets", experiment.data), ("partitions", experiment.data.partition)):
         if choice:
             plugin_class(f"quorate.workers.{family}", choice.name, allowed=plugins)
-    owners = read_owners(experiment.data, seed=experiment.seed, cache=cache).clients.values()
+    images = read_images(experiment.data, cache)
+    owners = (
+        Splitter(experiment.data, experiment.seed)
+        .owners(images if split else as_in_0_3(images), split)
+        .clients.values()
+    )
     if experiment.objective != "single_label":
         return [(o.images.paths[i], _joined(o.images.texts[i])) for o in owners for i in o.parts.test]
     return [(o.images.paths[i], o.images.classes[o.images.labels[i]]) for o in owners for i in o.parts.test]

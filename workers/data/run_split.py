@@ -1,0 +1,75 @@
+"""The split of one run: decided when the run begins, and the same for every later task on every machine."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+from pydantic import ValidationError
+
+from quorate.infra.files import read_whole, write_whole
+from quorate.schemas.base import canonical
+from quorate.schemas.errors import ConfigError
+from quorate.schemas.experiment import Data
+from quorate.schemas.splits import SplitChanges, SplitRecord
+from quorate.workers.data.image_contents import with_contents
+from quorate.workers.data.images import Images
+from quorate.workers.data.owners import Owners, owners_of
+from quorate.workers.data.split_records import as_recorded, first_record, next_record, recorded_images
+
+LARGEST = 2**30
+"""Bytes of the largest record that is read."""
+
+
+def as_in_0_3(images: Images) -> Images:
+    """The images as Quorate 0.3 split them: it ignored the original names of files from the hub."""
+    return replace(images, names=())
+
+
+@dataclass(frozen=True)
+class Splitter:
+    """Divides images as `owners_of` does, but keeps the parts that are on record. Raises DataError, PluginError."""
+
+    data: Data
+    seed: int
+    site: str | None = None
+
+    def decide(self, images: Images, earlier: Sequence[SplitRecord] = ()) -> tuple[SplitRecord, SplitChanges | None]:
+        """The record of a run that begins, and what has changed since the earlier runs, if there are any."""
+        images = with_contents(images)
+        owners = self.owners(images, None)
+        return next_record(images, owners, earlier) if earlier else (first_record(images, owners), None)
+
+    def guess(self, images: Images) -> SplitRecord:
+        """Stands in for a missing record. It is right if that was a first run on exactly these images."""
+        return self.decide(as_in_0_3(images))[0].model_copy(update={"is_complete": False})
+
+    def owners(self, images: Images, record: SplitRecord | None) -> Owners:
+        """The owners in a run with this record. Runs of Quorate 0.3 have none."""
+        if record is None:
+            return owners_of(images, self.data, seed=self.seed, site=self.site)
+        return as_recorded(self.owners(recorded_images(with_contents(images), record), None), record)
+
+
+@dataclass(frozen=True)
+class SiteRecords:
+    """The records of a site's runs. They hold hashes of files, so they stay in the site's private folder."""
+
+    private: Path
+
+    def read(self, run: str) -> SplitRecord | None:
+        """The record of a run, if there is one. Raises ConfigError."""
+        try:
+            return SplitRecord.model_validate_json(read_whole(self._path(run), LARGEST))
+        except (FileNotFoundError, NotADirectoryError):
+            return None
+        except (OSError, ValidationError):
+            hint = f"restore {run}.json in .splits of the site's private folder, or delete it"
+            raise ConfigError(f"the record of the split of run {run} cannot be read", hint=hint) from None
+
+    def write(self, run: str, record: SplitRecord) -> None:
+        """Raises OSError."""
+        self._path(run).parent.mkdir(parents=True, exist_ok=True, mode=0o700)
+        write_whole(self._path(run), canonical(record))
+
+    def _path(self, run: str) -> Path:
+        return self.private / ".splits" / f"{run}.json"  # no run has this name

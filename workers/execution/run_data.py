@@ -1,0 +1,89 @@
+"""The images of one run on this machine: listed and split when the run begins, and read back by later tasks."""
+
+from dataclasses import replace
+from pathlib import Path
+
+import structlog
+
+from quorate.schemas.base import canonical, digest
+from quorate.schemas.errors import ConfigError
+from quorate.schemas.experiment import Setting
+from quorate.schemas.splits import EarlierRun, SplitChanges, SplitRecord
+from quorate.workers.data.image_contents import ImageTracker, with_contents
+from quorate.workers.data.image_list_cache import FileId, ImageListCache
+from quorate.workers.data.images import Images
+from quorate.workers.data.owners import Owners, read_images
+from quorate.workers.data.run_split import SiteRecords, Splitter, as_in_0_3
+from quorate.workers.execution.site import Site
+
+log = structlog.get_logger()
+
+
+class RunData:
+    """The data of a run in the pool, or at a site, which has its own whatever the experiment names.
+
+    Everything raises ConfigError, DataError and PluginError.
+    """
+
+    def __init__(self, setting: Setting, run: str, cache: Path, site: Site | None) -> None:
+        data = site.data.data if site else setting.experiment.data
+        if data is None:
+            raise ConfigError("the experiment is for sites, but this worker belongs to none")
+        self._setting, self._run, self._cache = setting, run, cache
+        self._splitter = Splitter(data, setting.experiment.seed, site.name if site else None)
+        self._records = SiteRecords(site.data.private) if site else None
+        self._lists = ImageListCache(cache / "listings")
+        self.key = self._key(run, setting.experiment.seed)
+
+    def list_id(self) -> FileId:
+        """Changes when a run of this name begins anew."""
+        return self._lists.file_id(self.key)
+
+    def begin(self) -> tuple[SplitRecord | None, SplitChanges | None]:
+        """List and split the images. Returns the record unless a site keeps it, and what changed since `start_from`."""
+        start = self._setting.earlier
+        earlier = [self._record_of(start)] if start else []
+        images = self._listed(refresh=True)
+        record, changes = self._splitter.decide(images, earlier)
+        if self._records is None:
+            return record, changes
+        namesake = self._records.read(self._run)
+        if namesake and namesake != record:  # a site knows runs only by name, so one record must hold for both
+            record, _ = self._splitter.decide(images, [*earlier, namesake])
+        try:
+            self._records.write(self._run, record)
+        except OSError as e:
+            if start or namesake:
+                hint = "let the worker write to the folder `private` of site.yaml"
+                raise ConfigError(f"cannot record the split: {e.strerror}", hint=hint) from None
+            log.warning("cannot record the split, so later runs cannot keep it", error=str(e))
+        return None, changes
+
+    def owners(self) -> tuple[Owners, ImageTracker]:
+        """The owners as they were when the run began, and what finds their images now."""
+        record = self._records.read(self._run) if self._records else self._setting.split
+        if self._records and record is None and self._setting.earlier:
+            hint = "give all workers of the site the same folder `private`"
+            raise ConfigError(f"this worker lacks the record of the split of run {self._run}", hint=hint)
+        images = self._listed(refresh=False)
+        owners = self._splitter.owners(images, record)
+        owners.check_objective(self._setting.experiment.objective)
+        return owners, ImageTracker(images, self._read)
+
+    def _record_of(self, earlier: EarlierRun) -> SplitRecord:
+        if record := self._records.read(earlier.run) if self._records else earlier.split:
+            return record
+        images = self._lists.load(self._key(earlier.run, earlier.seed)) or self._read()
+        return replace(self._splitter, seed=earlier.seed).guess(images)
+
+    def _listed(self, *, refresh: bool) -> Images:
+        images = self._lists.get(self.key, lambda: with_contents(self._read()), refresh=refresh)
+        return with_contents(images)  # a list of Quorate 0.3 lacks them
+
+    def _read(self) -> Images:
+        # Any plugin may be named here: in the pool the experiment names it, at a site the site itself.
+        images = read_images(self._splitter.data, self._cache)
+        return as_in_0_3(images) if self._setting.experiment.defaults == "0.3" else images
+
+    def _key(self, run: str, seed: int) -> str:
+        return digest(canonical([run, self._splitter.site, seed, self._splitter.data.model_dump(mode="json")]))
