@@ -24,9 +24,11 @@ OPTIONS = (
 class Flower:
     """One Flower with its log and database in a folder. env: the settings of the bus. fds: files that it inherits."""
 
-    def __init__(self, folder: Path, env: Mapping[str, str], fds: Sequence[int] = (), port: int = PORT) -> None:
+    def __init__(
+        self, folder: Path, env: Mapping[str, str], fds: Sequence[int] = (), port: int = PORT, password: str = ""
+    ) -> None:
         self.folder, self.env, self.fds = folder, env, fds
-        self.password = secrets.token_urlsafe(12)
+        self.password = password or secrets.token_urlsafe(12)
         self.child = self._start(port)
 
     @property

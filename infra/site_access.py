@@ -7,7 +7,7 @@ import json
 import secrets
 import shlex
 from collections.abc import Mapping
-from dataclasses import asdict, dataclass, field
+from dataclasses import asdict, dataclass, field, replace
 from pathlib import Path
 
 from quorate.infra.files import write_whole
@@ -18,11 +18,14 @@ from quorate.schemas.errors import ConfigError
 
 @dataclass(frozen=True)
 class SiteAccess:
-    """The ports of Valkey and S3, and the operator's password. They stay the same when the stack starts again."""
+    """The ports and secrets of the stack, which stay the same when it starts again. password: of Valkey."""
 
     redis_port: int
     s3_port: int
     password: str = field(repr=False)
+    key_holder_port: int = 0
+    s3_secret: str = field(default_factory=lambda: secrets.token_hex(24), repr=False)
+    flower_password: str = field(default_factory=lambda: secrets.token_urlsafe(12), repr=False)
 
     @property
     def redis_url(self) -> str:
@@ -38,16 +41,18 @@ class SiteAccess:
 def site_access(folder: Path) -> SiteAccess:
     """What `<folder>/access.json` holds, or a new one. Raises ConfigError if another program uses a port of it."""
     path = folder / "access.json"
-    if not path.exists():
+    if path.exists():
+        access = SiteAccess(**json.loads(path.read_text(encoding="utf-8")))
+    else:
         redis_port, s3_port = free_ports(2)
         access = SiteAccess(redis_port, s3_port, secrets.token_hex(24))
-        write_whole(path, canonical(asdict(access)))
-        return access
-    access = SiteAccess(**json.loads(path.read_text(encoding="utf-8")))
     for port in (access.redis_port, access.s3_port):
         if not is_free(port):
             hint = f"stop it, or delete {path} for new ports, and then remove and add each site"
             raise ConfigError(f"another program uses port {port}, to which the sites connect", hint=hint)
+    if not access.key_holder_port or not is_free(access.key_holder_port):  # no site connects to it
+        access = replace(access, key_holder_port=min(set(free_ports(3)) - {access.redis_port, access.s3_port}))
+    write_whole(path, canonical(asdict(access)))  # the file of an earlier release lacks some fields
     return access
 
 

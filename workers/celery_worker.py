@@ -9,6 +9,7 @@ import contextlib
 import json
 import math
 import os
+import secrets
 import socket
 import subprocess
 import sys
@@ -157,8 +158,11 @@ class Process:
 
     def report_lost(self, failure: TaskFailure) -> None:
         """Report a task that ended without a report. One attempt is enough, because missing heartbeats show it too."""
+        sent = failure
+        if self.site and failure.code == "infra":  # after its kind, an error may name a path
+            sent = failure.model_copy(update={"message": failure.message.partition(":")[0]})
         try:
-            self._connect()[0].append(failure.run, "failure", to_loop(failure))
+            self._connect()[0].append(failure.run, "failure", to_loop(sent))
             log.warning("task lost", run=failure.run, task_id=failure.task_id, error=failure.message)
         except StoreError as e:
             log.error("task lost, and not reported", run=failure.run, task_id=failure.task_id, error=str(e))
@@ -232,10 +236,11 @@ def main(
     _, state = connect_worker(settings, site)
     claim: contextlib.AbstractContextManager[None] = contextlib.nullcontext()
     if site is not None and data is not None:
-        from quorate.workers.execution.site import check_site, claimed  # noqa: PLC0415
+        from quorate.workers.execution.site import check_site, claimed, site_secret  # noqa: PLC0415
 
-        claim = claimed(state, site, check_site(data, site, settings.cache).data)
-    node = node or f"{site or 'pool'}@{socket.gethostname()}-{os.getpid()}"
+        checked = check_site(data, site, settings.cache)
+        claim = claimed(state, site, checked.data, site_secret(checked.private))
+    node = node or default_node(site)
     process = Process(node, site, data.absolute() if data else None)
     process.is_confined = site is not None and worker_key(site) is not None
     process.log()
@@ -248,6 +253,11 @@ def main(
     check_broker(app)  # Celery itself would retry forever
     with claim:
         return run_worker(app, name=process.node, queue=queue(site), processes=concurrency or max(1, len(gpus)))
+
+
+def default_node(site: str | None) -> str:
+    """The name of a worker. That of a site does not give its machine away."""
+    return f"{site}@{secrets.token_hex(4)}" if site else f"pool@{socket.gethostname()}-{os.getpid()}"
 
 
 def load() -> None:

@@ -13,17 +13,20 @@ from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.experiment.privacy_rules import privacy_warnings
 from quorate.orchestrator.formatting import counted, path_text
 from quorate.orchestrator.status_line import LOADING_S, Status
+from quorate.schemas.disclosure import DISCLOSURES, disclosures
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.experiment import SiteData
 from quorate.schemas.objective import FEWEST_CLASSES, IN_WORDS
 from quorate.schemas.splits import EarlierRun
-from quorate.workers.class_texts import name_warnings
+from quorate.workers.class_texts import join_quoted, name_warnings
 from quorate.workers.data import image_files
 from quorate.workers.data.image_contents import with_contents
-from quorate.workers.data.images import UNREADABLE_HINT
+from quorate.workers.data.image_tables import MAYBE_MISSING
+from quorate.workers.data.images import UNREADABLE_HINT, Indices
 from quorate.workers.data.owners import Owner, Owners, read_images, read_owners
 from quorate.workers.data.run_split import Splitter
 from quorate.workers.data.train_test_overlap import find_overlap
+from quorate.workers.execution.site import shared_domains
 
 BATCH = 256
 """Images that are handed to the threads at a time."""
@@ -36,6 +39,10 @@ def check_experiment(plan: Plan, environment: Settings, findings: Findings) -> N
     if experiment.data is None:
         sites = ", ".join(experiment.sites or ())
         findings.add_fact(f"the data are at {sites}: each owner checks them there with `quorate check site.yaml`")
+        for item in disclosures(experiment.model_dump(mode="json")):
+            findings.add_fact(f"leaves each site: {item}")
+        if plan.method.sends:
+            findings.add_fact(f"updates of {experiment.method.name}: {plan.method.sends}")
     else:
         with findings.step("reading the data") as status:
             owners = preflight.read_owners(experiment, environment)
@@ -57,6 +64,16 @@ def check_site(site: SiteData, environment: Settings, findings: Findings) -> Non
         owners = read_owners(site.data, seed=0, cache=environment.cache, site="site")
         _check_images(owners, findings, status, decoded=site.data.params.get("on_unreadable") == "skip")
         findings.warnings += name_warnings(owners.classes)
+        findings.facts += _what_leaves(site, owners)
+
+
+def _what_leaves(site: SiteData, owners: Owners) -> Iterator[str]:
+    domains = sorted({domain for names in shared_domains(owners, site).values() for domain in names})
+    named = f"the domains {', '.join(domains)}" if domains else "no domain"
+    yield f"names that runs learn: the classes and clients above, and {named}"
+    yield "what leaves this site in a run:"
+    yield from (f"- {item}" for item in DISCLOSURES)
+    yield from (f"- the images themselves, to {url} (if the experiment names it)" for url in site.endpoints)
 
 
 def _owners_after(earlier: EarlierRun, splitter: Splitter, environment: Settings, findings: Findings) -> Owners:
@@ -81,11 +98,42 @@ def _check_images(owners: Owners, findings: Findings, status: Status, *, decoded
     everyone = owners.clients | owners.held_out
     for name, owner in everyone.items():
         findings.facts.append(f"{name}{_domain(name, owner)}: {_counts(owner, held_out=name in owners.held_out)}")
+    findings.warnings += _missing_values(owners)
+    findings.warnings += _never_trained(owners)
     damaged = [] if decoded else list(_damaged([p for o in everyone.values() for p in o.images.paths], status))
     findings.problems += damaged
     if not damaged:
         status.text = "looking for test images that are also training images"
         findings.warnings += _duplicates(owners)
+
+
+def _missing_values(owners: Owners) -> Iterator[str]:
+    """A warning for each name that a program may have written for an empty cell."""
+    images = [owner.images for owner in (owners.clients | owners.held_out).values()]
+    names = {
+        "class": set(owners.classes),
+        "client": {name for own in images for name in own.clients},
+        "domain": {name for own in images for name in own.domains},
+        "caption": {text for own in images if own.objective == "captions" for texts in own.texts for text in texts},
+    }
+    for kind, found in names.items():
+        for name in sorted(found & MAYBE_MISSING):
+            yield f"the {kind} {name!r} may stand for a missing value (if so, fill it in or leave these images out)"
+
+
+def _never_trained(owners: Owners) -> Iterator[str]:
+    """A warning if a class has test images, but no client trains on it."""
+    everyone = (owners.clients | owners.held_out).values()
+    trained = {name for owner in everyone for name in _classes(owner, owner.parts.train)}
+    tested = {name for owner in everyone for name in _classes(owner, owner.parts.test)}
+    if names := sorted(tested - trained):
+        hint = "add training images; remove test images without a label"
+        yield f"tested but never trained on here: {join_quoted(names)} ({hint})"
+
+
+def _classes(owner: Owner, part: Indices) -> list[str]:
+    counts = owner.images.take(part).class_counts()
+    return [name for name, count in zip(owner.images.classes, counts, strict=True) if count]
 
 
 def _duplicates(owners: Owners) -> Iterator[str]:

@@ -5,6 +5,7 @@ Prints the resolved experiment as YAML, with the findings as comments, on stdout
 
 import shlex
 import sys
+from collections.abc import Set
 from pathlib import Path
 
 import click
@@ -29,12 +30,18 @@ def check(experiment: Path, overrides: tuple[str, ...]) -> None:
     print_starting(experiment, overrides)
     logs.setup("error")
     document = read_mapping(experiment)
-    only_in_experiments = Experiment.model_fields.keys() - SiteData.model_fields.keys()
-    if "data" not in document or document.keys() & only_in_experiments:
+    if not _is_site(document.keys()):
         sys.exit(_check_experiment(experiment, overrides, settings.read()))
     if overrides:
         raise ConfigError(f"--set changes an experiment, and {experiment} describes the data of a site")
     sys.exit(_check_site(experiment, settings.read()))
+
+
+def _is_site(keys: Set[str]) -> bool:
+    """Whether a file with these keys is meant as a site.yaml, even if one of them belongs into an experiment."""
+    foreign = keys & (Experiment.model_fields.keys() - SiteData.model_fields.keys())
+    has_own = bool(keys & (SiteData.model_fields.keys() - {"data"}))
+    return "data" in keys and "method" not in keys and (has_own or foreign.isdisjoint({"name", "model", "rounds"}))
 
 
 def _check_experiment(path: Path, overrides: tuple[str, ...], environment: Settings) -> int:

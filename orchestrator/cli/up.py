@@ -103,10 +103,10 @@ def up(workers: int, sites: tuple[str, ...], signed: bool) -> None:
             access = _let_sites_join(stack, sites) if sites or signed else None
             redis = _start_redis(stack, access)
             env = _worker_settings(stack, redis, access)
-            key_holder = _start_key_holder(stack)
-            flower = Flower(FOLDER, env, [lock])
+            key_holder = _start_key_holder(stack, access.key_holder_port if access else 0)
+            flower = Flower(FOLDER, env, [lock], password=access.flower_password if access else "")
             stack.add(flower.child)
-            s3 = _start_s3_and_load(stack, access.s3_port if access else None)
+            s3 = _start_s3_and_load(stack, access)
             write_environment(FOLDER / "env", env | _loop_settings(stack, s3, _url_of(key_holder), access))
             _start_workers(stack, env, workers, stopped)  # workers get no storage credentials
             flower.wait(READY_S, stopped.is_set)
@@ -154,10 +154,10 @@ def _loop_settings(stack: Stack, s3: S3, key_holder: str, access: SiteAccess | N
     }
 
 
-def _start_key_holder(stack: Stack) -> Child:
+def _start_key_holder(stack: Stack, port: int) -> Child:
     """It uses its default folder, so that `quorate key-holder enrol` finds the key."""
     (stack.folder / "key-holder.log").unlink(missing_ok=True)  # an old address must not count
-    command = [sys.executable, "-m", "quorate.orchestrator.cli.app", "key-holder", "serve", "--port", "0"]
+    command = [sys.executable, "-m", "quorate.orchestrator.cli.app", "key-holder", "serve", "--port", str(port)]
     return stack.add(start("key-holder", command, stack.folder, fds=[stack.lock]))
 
 
@@ -171,11 +171,12 @@ def _url_of(key_holder: Child) -> str:
     return printed()[0].decode()
 
 
-def _start_s3_and_load(stack: Stack, port: int | None) -> S3:
+def _start_s3_and_load(stack: Stack, access: SiteAccess | None) -> S3:
     """Start the S3 and, meanwhile, load here what the workers need."""
 
     def start_storage() -> S3:
-        s3 = start_s3(stack.folder, fds=[stack.lock], port=port)
+        port, secret = (access.s3_port, access.s3_secret) if access else (None, None)
+        s3 = start_s3(stack.folder, fds=[stack.lock], port=port, secret=secret)
         stack.add(s3.child)
         return s3
 

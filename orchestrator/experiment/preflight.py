@@ -9,6 +9,7 @@ from pathlib import Path
 
 from rich.console import Console
 
+from quorate.infra.blobs import BlobStore
 from quorate.infra.bus import LONGEST_S
 from quorate.infra.settings import Settings
 from quorate.orchestrator.experiment import loader, starting_model
@@ -19,12 +20,14 @@ from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment, Setting
 from quorate.schemas.names import unknown_names
 from quorate.schemas.objective import FEWEST_CLASSES
+from quorate.schemas.run_records import Commit
 from quorate.workers.class_texts import ClassCheck, check_classes
 from quorate.workers.data import owners as data_owners
 from quorate.workers.data.features import Features
 from quorate.workers.data.images import UNREADABLE_HINT
 from quorate.workers.data.owners import Owners
 from quorate.workers.execution import training_device
+from quorate.workers.execution.run_data import RunData
 from quorate.workers.models._base import Backbone
 from quorate.workers.plugins import load, path_fields, plugin_class, with_defaults
 from quorate.workers.setting import agree
@@ -60,6 +63,20 @@ def check_locally(plan: Plan, environment: Settings, console: Console, *, begun:
             backbone_fingerprint(plan.experiment)
         elif refused := judge_classes(plan, owners.classes, environment).refused:
             raise refused
+
+
+def check_same_split(experiment: Experiment, last: Commit, blobs: BlobStore, environment: Settings) -> None:
+    """Raises ConfigError if a run of Quorate 0.3 would go on with another split, because its data have changed."""
+    setting = Setting.model_validate_json(blobs.get(last.setting))
+    if setting.split or RunData(setting, last.run, environment.cache, None).list_id():
+        return
+    now = {name: len(own.parts.train) for name, own in read_owners(experiment, environment).clients.items()}
+    if now != {name: split.train for found in last.descriptions for name, split in found.clients.items()}:
+        raise ConfigError(
+            f"the data have changed since run {last.run} began, and its split is not on record, so it would be tested "
+            "on images that it has trained on",
+            hint="restore the data, or start a new run",
+        )
 
 
 def usable_owners(experiment: Experiment, environment: Settings) -> Owners:

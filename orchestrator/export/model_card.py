@@ -11,9 +11,12 @@ from typing import Any
 
 from quorate import __version__
 from quorate.orchestrator.formatting import percent, size
+from quorate.orchestrator.privacy.budget import group_epsilon
 from quorate.orchestrator.reports.confidence_intervals import wilson
 from quorate.schemas.adapter import AdapterFacts
 from quorate.schemas.class_scores import ranking_scores
+from quorate.schemas.disclosure import disclosures
+from quorate.schemas.errors import ConfigError
 from quorate.schemas.evaluations import Evaluations
 from quorate.schemas.objective import ACCURACY
 from quorate.schemas.privacy import PrivacySpent
@@ -27,6 +30,11 @@ PERSONAL_INCLUDED = (
 PERSONAL_MISSING = "The clients' personal models are not included: their private state is not in this store."
 
 MASKED = "The updates were masked: the orchestrator saw only sums of {floor} or more (secure aggregation)."
+
+BEFORE_0_4 = (
+    "The run began before Quorate 0.4. Sites then also sent their host names, the names of all domains, and plain "
+    "hashes of files and of private state, which can confirm a guess."
+)
 
 LIBRARIES = ("torch", "open_clip_torch")
 
@@ -95,7 +103,7 @@ def write(card: CardData) -> str:
         *_data(card, evaluations, scores),
         *_accuracy(card, evaluations, scores),
         *_method(card),
-        *_privacy(card),
+        *_privacy(card, evaluations),
     ]
     return "\n\n".join(paragraphs) + "\n"
 
@@ -108,7 +116,7 @@ def _head(card: CardData, clients: int) -> list[str]:
         f"---\nlibrary_name: open_clip\npipeline_tag: {pipeline}\ntags: [clip, federated-learning]\n---",
         f"# {facts.run}: {_text(facts.method.name)} on {_text(_backbone(card))}",
         f"An adapter for a frozen CLIP that {purpose}. It has {size(card.bytes)} of "
-        f"tensors and was trained with Quorate on the images of {clients} owners, up to version {facts.version}."
+        f"tensors and was trained with Quorate on the images of {clients} clients, up to version {facts.version}."
         + (f" It is the model of the owner `{facts.client}`." if facts.client else "")
         + (f" It is the model of the group `{facts.group}`, one of several." if facts.group else ""),
     ]
@@ -159,8 +167,7 @@ def _data(card: CardData, evaluations: Evaluations, scores: Mapping[str, Score])
         *(classes if card.facts.classes else ["The images have captions. None is part of this export."]),
         "The numbers of images are those that the owners reported. Nobody trains on held-out images.",
         _table(("owner", "domain", "train", "validation", "test"), rows),
-        "The owners did not report how many images of each class they have, what the images show or where they come "
-        "from." + (f" {skipped} unreadable files were skipped." if skipped else ""),
+        *([f"{skipped} unreadable files were skipped."] if skipped else []),
     ]
 
 
@@ -219,19 +226,26 @@ def _source(plugin: type[Any]) -> Iterator[str]:
         yield "\n".join(f"- {d}" for d in deviations)
 
 
-def _privacy(card: CardData) -> list[str]:
+def _privacy(card: CardData, evaluations: Evaluations) -> Iterator[str]:
     experiment: dict[str, Any] = next((e.facts["experiment"] for e in card.events if e.event == "started"), {})
     transforms = ", ".join(t["name"] for t in experiment.get("transforms", ())) or "none"
-    where = "Each owner was a site with its own worker. Images, file names, labels and features never left the site."
-    if experiment.get("sites") is None:
-        where = "This was a simulation: one pool of workers held all images and played every owner."
-    return [
-        "## Privacy",
-        f"{where} The run received names of owners, domains and classes, numbers of images, accuracies, and updates of "
-        f"the adapter (transforms applied to them: {_text(transforms)}).",
-        *([MASKED.format(**experiment["rounds"])] if experiment.get("secure_aggregation") else []),
-        _guarantee(card.report.privacy),
-    ]
+    sites, sends = experiment.get("sites") or (), plugin_class("quorate.workers.methods", card.facts.method.name).sends
+    yield "## Privacy"
+    if not sites:
+        yield "This was a simulation: one pool of workers held all images. A real site could have sent:"
+    elif "://" in str(card.facts.method.params):
+        yield "The sites sent their images to the black boxes that the method names. The run could get from a site:"
+    else:
+        yield "Image files and their names never left the sites. The run could get from a site:"
+    yield "\n".join(f"- {item}" for item in disclosures(experiment))
+    yield f"The updates are those of the method (transforms applied to them: {_text(transforms)}). {sends}".strip()
+    if sites and re.match(r"0\.[0-3]\.", card.report.code_version):
+        yield BEFORE_0_4
+    if experiment.get("secure_aggregation"):
+        yield MASKED.format(**experiment["rounds"])
+    yield _guarantee(None if card.facts.client else card.report.privacy)
+    if card.report.privacy and not card.facts.client:
+        yield from _guarantees_of_sites(card.report.privacy, sites, evaluations)
 
 
 def _guarantee(spent: PrivacySpent | None) -> str:
@@ -241,11 +255,26 @@ def _guarantee(spent: PrivacySpent | None) -> str:
             "no guarantee such as differential privacy."
         )
     return (
-        f"The training has differential privacy for all images of each owner together: {spent}. No owner took part "
-        f"more than {spent.participations} times, with the noise multiplier {spent.noise_multiplier:.3g}. This covers "
-        "the tensors. It does not cover the names, numbers of images and accuracies on this card, nor a model that the "
-        "run started from, nor personal models."
+        f"The training has differential privacy for all training images of each client: {spent}. That compares the "
+        "run with one in which the client contributes zeros. Compared with one in which it has other images, "
+        f"{_epsilon(spent, 2)}. No client took part more than {spent.participations} times, with the noise multiplier "
+        f"{spent.noise_multiplier:.3g}. This covers the tensors. It covers nothing else in the list above, nor a model "
+        "that the run started from, nor personal models."
     )
+
+
+def _guarantees_of_sites(spent: PrivacySpent, sites: Sequence[str], evaluations: Evaluations) -> Iterator[str]:
+    for site in sites:
+        clients = sum(name.startswith(f"{site}.") and name not in sites for name in evaluations.clients)
+        if clients > 1:
+            yield f"The site `{site}` has {clients} clients. For all its images together, {_epsilon(spent, clients)}."
+
+
+def _epsilon(spent: PrivacySpent, norms: int) -> str:
+    try:
+        return f"epsilon is at most {group_epsilon(spent, norms):g}"
+    except ConfigError:  # the machine that exports may lack the extra `privacy`
+        return "epsilon is larger"
 
 
 def _backbone(card: CardData) -> str:

@@ -1,5 +1,6 @@
 """`quorate up` as a user starts it: what it prints works, and nothing of it is left behind."""
 
+import json
 import os
 import re
 import shlex
@@ -14,9 +15,10 @@ from pathlib import Path
 import pytest
 import urllib3
 
-from quorate.infra.free_ports import free_port
+from quorate.infra.free_ports import free_port, free_ports
 from quorate.infra.local_flower import Flower
 from quorate.infra.local_servers import Redis, s3_program, valkey
+from quorate.infra.site_access import site_access
 from tests.stack.servers import needed
 
 pytestmark = pytest.mark.stack
@@ -69,13 +71,21 @@ def test_what_it_prints_works_and_ctrl_c_leaves_nothing(tmp_path: Path, monkeypa
     assert not socket_of(env).exists()
 
 
-def test_when_a_part_dies_it_is_named_and_the_rest_stops(tmp_path: Path) -> None:
-    with up(tmp_path) as process:
+def test_a_part_that_dies_is_named_the_rest_stops_and_the_next_start_has_the_same_secrets(tmp_path: Path) -> None:
+    (folder := tmp_path / ".quorate/up").mkdir(parents=True)
+    redis_port, s3_port = free_ports(2)
+    of_0_3 = {"redis_port": redis_port, "s3_port": s3_port, "password": "earlier"}
+    (folder / "access.json").write_text(json.dumps(of_0_3))
+    with up(tmp_path, "--signed") as process:
+        env = (folder / "env").read_text()
         pids = read_pids(tmp_path)
         (victim,) = [pid for pid, name in pids.items() if name == "worker-1"]
         os.kill(victim, signal.SIGKILL)
         assert process.wait(60) == 1
     assert "worker-1 ended with SIGKILL" in said(tmp_path)
+    kept = site_access(folder)
+    assert kept.s3_secret in env and f":{kept.key_holder_port}" in env and "=earlier" in env
+    assert kept.flower_password in said(tmp_path)
     assert [pid for pid in pids if Path(f"/proc/{pid}").exists()] == []
 
 

@@ -35,7 +35,7 @@ FOLDERS: dict[str, tuple[str, ...]] = {
     "monitoring": ("formatting", "status_line"),
     "reports": ("formatting", "storage"),
     "audit": ("storage",),
-    "export": ("formatting", "reports", "storage"),
+    "export": ("formatting", "privacy", "reports", "storage"),
     "run": ("experiment", "engine", "monitoring", "reports", "storage"),
     "api": ("experiment", "export", "formatting", "monitoring", "privacy", "reports", "run", "status_line", "storage"),
 }

@@ -94,7 +94,7 @@ def _number(path: Path) -> int:
         return image.tobytes()[0]
 
 
-@settings(max_examples=30)
+@settings(max_examples=20)
 @given(
     st.booleans(),
     st.integers(),

@@ -61,7 +61,7 @@ def test_what_a_machine_does_is_no_fault_of_the_client(error: Exception) -> None
     assert failure_code(error) == "infra"
     site = Site("clinic", SiteData.model_validate({"data": {"name": "folder", "params": {"root": "/data"}}}))
     said = public_message(error, site)  # of which a site tells too, and of no file
-    assert said.startswith(f"the machine {os.uname().nodename} failed: ") and "\n" not in said
+    assert said.startswith("a machine of site clinic failed: ") and "\n" not in said
     assert "secret" not in said
 
 

@@ -37,6 +37,8 @@ TARGETS: dict[Column, Objective] = {"label": "single_label", "labels": "multi_la
 
 MISSING = {"nan", "NaN", "<NA>", "#N/A", "#REF!", "#VALUE!", "#NAME?", "#DIV/0!", "#NUM!", "#NULL!"}
 """What programs write for a missing value."""
+MAYBE_MISSING = {"NA", "na", "N/A", "n/a", "NULL", "Null", "null", "None", "NAN", "\\N", "?", "-", "."}
+"""What R, databases and people write for one. These may also be real names."""
 
 CHECKED_FIRST = 1000
 """Rows whose files are checked before the other rows are parsed."""

@@ -61,9 +61,11 @@ def task_failure(task: Task | TaskReference, error: Exception, site: Site | None
 
 
 def public_message(error: Exception, site: Site | None = None) -> str:
-    """The message about an error without secrets: no URLs and, from a site, no paths and nothing about its data."""
+    """The message about an error without secrets: no URLs and, from a site, no host, paths or data."""
     error = machine_fault(error) or error
     message = str(error) if isinstance(error, QuorateError) else f"{type(error).__name__}: {error}"
+    if site:
+        message = message.replace(f"the machine {socket.gethostname()} ", f"a machine of site {site.name} ")
     if site and not _may_leave_site(error, message):
         message = f"{type(error).__name__} at site {site.name}: see the worker's log there"
     return redact_urls(message).encode(errors="backslashreplace").decode()[:2000]

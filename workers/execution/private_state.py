@@ -1,12 +1,13 @@
 """Private state: the tensors that one client keeps from task to task, and that are never aggregated.
 
 In a simulation they are blobs of the run, read and written by grant. At a site they are files there, named by their
-content, and only an opaque id leaves the site.
+hash, and only that id leaves the site. Each file holds random bytes, so that its id confirms no guess of the tensors.
 """
 
 import contextlib
 import os
 import re
+import secrets
 import time
 from dataclasses import dataclass
 from pathlib import Path
@@ -69,7 +70,7 @@ class PrivateFiles:
         """See PrivateBlobs. The key is an opaque id. Raises StoreError."""
         if not tensors:
             return None
-        data = pack(tensors)
+        data = pack(tensors, {"salt": secrets.token_hex(16)})
         sha256 = digest(data)
         path = self._path(run, slot.client, sha256)
         try:

@@ -1,23 +1,25 @@
 """The site that a worker serves: its site.yaml, and a claim that keeps out workers with other data.
 
 Several workers may serve one site, on one machine or with copies of the same data. To compare their data they share a
-few digests, each over many files, which reveal nothing about a single file.
+few digests. These are keyed with a secret of the site, so nobody else can test them against a file.
 """
 
 import contextlib
-import hashlib
+import hmac
 import os
+import secrets
 import socket
 import time
 import zlib
+from collections import defaultdict
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
 
+from quorate.infra.files import move_once, open_regular, read_whole, write_whole
 from quorate.infra.state import StateStore, claim_name
 from quorate.infra.yaml_files import Document
-from quorate.schemas.base import Choice, canonical, digest
+from quorate.schemas.base import Choice, canonical
 from quorate.schemas.errors import ConfigError, DataError, StoreError
 from quorate.schemas.experiment import Data, SiteData
 from quorate.schemas.validation_errors import parse
@@ -89,40 +91,68 @@ def shared_domains(owners: Owners, site: SiteData | None) -> dict[str, tuple[str
 class Claim:
     """Who serves a site, and with which data. It is stored as its `str`.
 
-    config: a digest of the host and of `data` in site.yaml. digests: of the files.
+    host: a digest of the machine's name. config: of that and of `data` in site.yaml. digests: of the files.
+    key_id: tells whether two claims were made with the same secret. files: their number.
     """
 
     host: str
     config: str
     digests: tuple[str, ...]
+    key_id: str = ""
+    files: int = 0
 
     @classmethod
-    def of(cls, data: Data) -> "Claim":
-        """The claim of this machine with these data, whose paths are absolute."""
-        host = socket.gethostname()
+    def of(cls, data: Data, secret: bytes = b"") -> "Claim":
+        """The claim of this machine with these data, whose paths are absolute. secret: see `site_secret`."""
+        host = socket.gethostname().encode()
         roots = [Path(value) for value in data.params.values() if isinstance(value, str | Path)]
         files = sorted(file for root in roots if root.is_absolute() for file in _files(root))
-        return cls(host, digest(host.encode() + canonical(data))[:16], _digests(files))
+        return cls(
+            host=f"host-{_keyed(secret, host)}",
+            config=_keyed(secret, host + canonical(data)),
+            digests=tuple(_keyed(secret, summary) for summary in _summaries(files)),
+            key_id=_keyed(secret, b""),
+            files=len(files),
+        )
 
     @classmethod
     def parse(cls, text: str) -> "Claim":
         """The claim that `str` has written. Any other text is the claim of a stranger."""
-        host, config, *digests = words if len(words := text.split()) > 1 else ("another worker", "")
-        return cls(host, config, tuple(digests))
+        match text.split():
+            case [host, config, *digests, "key", key_id, files] if files.isdecimal() and len(files) < 16:
+                return cls(host, config, tuple(digests), key_id, int(files))
+        return cls("another worker", "", ())
 
     def __str__(self) -> str:
-        return " ".join((self.host, self.config, *self.digests))
+        return " ".join((self.host, self.config, *self.digests, "key", self.key_id, str(self.files)))
 
     def same_data(self, other: "Claim") -> bool:
-        """Whether both serve the same data, even if some files were added or deleted between their starts."""
-        common = set(self.digests) & set(other.digests)
-        return self.config == other.config or 4 * len(common) > len(self.digests)
+        """Whether both serve the same data, even if some files were added or deleted between their starts.
+
+        Workers with different secrets can only compare their numbers of files.
+        """
+        if self.config == other.config:
+            return True
+        if self.key_id != other.key_id or not self.digests:
+            return self.files == other.files
+        return 4 * len(set(self.digests) & set(other.digests)) > len(self.digests)
+
+
+def site_secret(private: Path) -> bytes:
+    """Random bytes that never leave the site. Its private folder keeps them, unless that cannot be written."""
+    path, secret = private / ".secret", secrets.token_bytes(32)
+    with contextlib.suppress(OSError):  # also if the file exists
+        private.mkdir(parents=True, exist_ok=True, mode=0o700)
+        write_whole(path, secret, move_once)
+    with contextlib.suppress(OSError):
+        secret = read_whole(path, len(secret)) or secret
+    return secret
 
 
 @contextlib.contextmanager
-def claimed(state: StateStore, site: str, data: Data) -> Iterator[None]:
+def claimed(state: StateStore, site: str, data: Data, secret: bytes = b"") -> Iterator[None]:
     """Claim a site while the block runs. Raises ConfigError if another worker serves it with other data."""
-    key, own = claim_name(site), Claim.of(data)
+    key, own = claim_name(site), Claim.of(data, secret)
     _acquire(state, key, own, site)
     try:
         with repeating(lambda: state.acquire(key, str(own), CLAIM_S), RENEW_S):
@@ -147,17 +177,20 @@ def _acquire(state: StateStore, key: str, own: Claim, site: str) -> None:
         time.sleep(0.5)
 
 
-def _digests(files: list[tuple[str, Path]]) -> tuple[str, ...]:
-    """Digests over the names and sizes of files, and over the first 64 KiB of one file per digest."""
-    hashes: dict[int, Any] = {}
+def _keyed(secret: bytes, data: bytes) -> str:
+    return hmac.digest(secret, data, "sha256").hex()[:16]
+
+
+def _summaries(files: list[tuple[str, Path]]) -> Iterator[bytes]:
+    """For each of DIGESTS buckets with several files: their names and sizes, and the first 64 KiB of one."""
+    buckets = defaultdict(list)
     for name, path in files:
-        number = zlib.crc32(os.fsencode(name)) % DIGESTS
         with contextlib.suppress(OSError):
-            if number not in hashes:
-                with path.open("rb") as f:
-                    hashes[number] = hashlib.sha256(f.read(65_536))
-            hashes[number].update(os.fsencode(f"{name}\0{path.stat().st_size}\0"))
-    return tuple(hashes[number].hexdigest()[:8] for number in sorted(hashes))
+            buckets[zlib.crc32(os.fsencode(name)) % DIGESTS].append((path, f"{name}\0{path.stat().st_size}\0"))
+    for _, bucket in sorted(buckets.items()):
+        if len(bucket) > 1:
+            with contextlib.suppress(OSError), open_regular(bucket[0][0]) as file:
+                yield file.read(65_536) + os.fsencode("".join(entry for _, entry in bucket))
 
 
 def _files(root: Path) -> Iterator[tuple[str, Path]]:

@@ -1,0 +1,131 @@
+"""The list of everything that leaves a site. The model card, `quorate check` and docs/privacy.md show it.
+
+tests/runs/test_disclosure.py fails if a message has a field or a metric that is not listed here.
+"""
+
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+from typing import Any
+
+ExperimentJson = Mapping[str, Any]
+"""An experiment as a journal of any release has it."""
+
+
+@dataclass(frozen=True)
+class Disclosure:
+    """One kind of information that leaves a site.
+
+    fields: those that carry it, separated by spaces, by the name of their class or under `metrics`.
+    when: in words, if not always. is_sent: whether an experiment may ask for it.
+    """
+
+    what: str
+    fields: Mapping[str, str]
+    when: str = ""
+    is_sent: Callable[[ExperimentJson], object] = lambda _: True
+
+    def __str__(self) -> str:
+        return f"{self.what} ({self.when})" if self.when else self.what
+
+
+def _counts_validation(experiment: ExperimentJson) -> bool:
+    evaluate = experiment.get("evaluate", {})
+    return bool(evaluate.get("thresholds") or evaluate.get("score", "accuracy") != "accuracy")
+
+
+DISCLOSURES = (
+    Disclosure(
+        "the names of the site, its clients and its classes, and the numbers of images and of unreadable files",
+        {
+            "Description": "site clients held_out classes skipped",
+            "Split": "train val test",
+            "ClientResult": "client weight",
+            "Label": "client weight",
+        },
+    ),
+    Disclosure(
+        "the names of its domains",
+        {"Description": "domains"},
+        when="held-out ones; others only with partition `by_domain` or `share_domains: true` in site.yaml",
+    ),
+    Disclosure(
+        "how many images are new or left out of the test, and whether the earlier split is on record",
+        {"Description": "split_changes", "SplitChanges": "new not_tested is_complete"},
+        when="with `start_from`",
+        is_sent=lambda experiment: experiment.get("start_from"),
+    ),
+    Disclosure(
+        "updates, which the method computes from the images and their labels",
+        {"ClientResult": "update payload_bytes", "BlobRef": "key sha256 size"},
+    ),
+    Disclosure(
+        "the loss and other figures of each client's training",
+        {"Label": "metrics", "metrics": "loss personal_loss reconstruction rate density usage"},
+        when="unless the run has `privacy` or `secure_aggregation`",
+        is_sent=lambda experiment: not (experiment.get("privacy") or experiment.get("secure_aggregation")),
+    ),
+    Disclosure(
+        "each client's exact accuracies, also of models of its own, and how many test images its rare classes have",
+        {
+            "ClientResult": "metrics baselines",
+            "Baselines": "zero_shot alone joint personal variance",
+            "metrics": "accuracy validation zero_shot examples tail tail_zero_shot tail_examples",
+        },
+    ),
+    Disclosure(
+        "confusion matrices, scores per class and histograms of the test images' scores; they show about how many "
+        "images of each class a client has, also for training, and in a small set the score of each image",
+        {
+            "ClientResult": "predictions zero_shot_predictions personal_predictions",
+            "Predictions": "cells auc images labels retrieval histograms",
+            "LabelCounts": "images taken right average_precision",
+            "Retrieval": "image_to_text_1 image_to_text_5 text_to_image_1 text_to_image_5",
+            "Histogram": "own others",
+            "Baselines": "commonest",
+        },
+        when="with `evaluate.per_class`",
+        is_sent=lambda experiment: experiment.get("evaluate", {}).get("per_class", True),
+    ),
+    Disclosure(
+        "confusion matrices and histograms of the validation images, which show the numbers per class too",
+        {"ClientResult": "validation_predictions"},
+        when="with `evaluate.thresholds`, or an `evaluate.score` other than accuracy",
+        is_sent=_counts_validation,
+    ),
+    Disclosure(
+        "a random id and the size of each private state, and whether it was lost",
+        {"ClientResult": "private", "Label": "private", "metrics": "private_lost"},
+    ),
+    Disclosure(
+        "the number of its files, and digests of them under a secret key, by which its workers compare their data",
+        {"Claim": "host config digests key_id files"},
+    ),
+    Disclosure(
+        "how its workers run: their random names, device, backbone, load, times, and numbers of encoded images",
+        {
+            "Manifest": "wire run task_id attempt worker results outputs encodes seconds device",
+            "Description": "fingerprint",
+            "ClientResult": "encodes",
+            "Label": "encodes",
+            "metrics": "queries alone_overdue",
+        },
+    ),
+    Disclosure(
+        "why a task failed, without paths or anything about the data",
+        {"TaskFailure": "wire run task_id attempt code message unreadable", "ClientResult": "failed unreadable"},
+    ),
+)
+
+POOL_ONLY = {"Description": "split", "SplitRecord": "keys is_complete"}
+"""Fields that only a simulation fills."""
+
+
+def disclosures(experiment: ExperimentJson) -> list[Disclosure]:
+    """What may leave a site in a run of this experiment."""
+    return [item for item in DISCLOSURES if item.is_sent(experiment)]
+
+
+def markdown_table() -> str:
+    """The whole list, as docs/privacy.md has it."""
+    rows = (f"| {item.what} | {item.when or 'always'} |" for item in DISCLOSURES)
+    return "\n".join(["| leaves a site | when |", "|---|---|", *rows])
