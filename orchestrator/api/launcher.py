@@ -94,6 +94,8 @@ def _check_locally(plan: Plan, name: str, runtime: Runtime, environment: Setting
         last = Commits(name, runtime.blobs).last()
         begun = replace(plan, experiment=as_begun(plan.experiment, last))
         preflight.check_locally(begun, environment, console, begun=last is not None)
+        if last is not None:
+            preflight.check_same_split(begun.experiment, last, runtime.blobs, environment)
 
 
 def _choose(
