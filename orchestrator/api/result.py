@@ -286,7 +286,8 @@ class Result:
 
         if isinstance(source, bool):
             experiment = Experiment.from_stored(self._events[0].facts["experiment"])
-            images = pictures.of_test_splits(experiment, settings.read().cache, self._plugins)
+            split = run_folder.read_split(self.folder)
+            images = pictures.of_test_splits(experiment, settings.read().cache, self._plugins, split)
         else:
             images = pictures.of_folder(Path(source).expanduser(), self._classifier.facts.classes)
         with standard_settings():

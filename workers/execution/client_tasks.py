@@ -277,7 +277,7 @@ class ClientTask:
     @cached_property
     def _owners(self) -> Owners:
         """All owners, looked up once for all clients of the task."""
-        return self.resources.owners(self.setting.experiment, self.task.run)
+        return self.resources.owners_in(self.task)
 
     @cached_property
     def _modified(self) -> dict[Path, int]:
