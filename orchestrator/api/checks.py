@@ -54,7 +54,7 @@ def check_experiment(plan: Plan, environment: Settings, findings: Findings) -> N
             for name in sorted(plan.method.named - {*owners.clients, *owners.held_out}):
                 message = f"the method's parameters name the client {name}, which nobody has"
                 findings.problems.append(ConfigError(message, hint="use a name of the list above"))
-    findings.warnings += privacy_warnings(plan)
+    findings.warnings += [*plan.warnings, *privacy_warnings(plan)]
     _check_backbone(plan, classes, environment, findings)
 
 

@@ -13,6 +13,7 @@ from quorate.infra.clock import VirtualClock
 from quorate.infra.runtime import Runtime
 from quorate.infra.stream import START
 from quorate.orchestrator.engine import awaited_clients
+from quorate.orchestrator.engine.encoding import encode_images
 from quorate.orchestrator.engine.events import adapters, read, site_warnings
 from quorate.orchestrator.engine.liveness import LivenessMonitor
 from quorate.orchestrator.engine.publisher import OUTPUTS, Publisher
@@ -85,6 +86,8 @@ class Startup:
             self.journal.record("warned", self.clock.now(), 0, reason=reason)
         ref = self.commits.put_setting(canonical(setting))
         state = self.start_from(self.init(ref, descriptions), setting)
+        if self.plan.backbone.is_slow and not self.virtual:
+            encode_images(descriptions, lambda tasks: self.tasks.ask(tasks, ref), self.clock)
         models = {group: self.commits.put_model(0, tensors) for group, tensors in state.tensors.items()}
         self.lease.renew(0)  # so that a store without this value is one that was emptied
         commit = Commit(
@@ -221,7 +224,7 @@ class Startup:
         invalid = sorted(k for k, t in tensors.items() if t.dtype != torch.float32 or not is_finite(t))
         if invalid:
             raise RunFailed(f"run {self.run}: version 0 holds numbers that are not finite float32 in {invalid[0]}")
-        for warning in (*warnings[:MOST_WARNINGS], *privacy_warnings(self.plan)):
+        for warning in (*warnings[:MOST_WARNINGS], *self.plan.warnings, *privacy_warnings(self.plan)):
             self.journal.record("warned", self.clock.now(), 0, reason=warning[:1000])
         return tensors, assignment
 
@@ -291,9 +294,11 @@ class StartupTasks(TaskState):
 
     def _take_manifest(self, manifest: Manifest, at: float) -> None:
         task = self.open.get(manifest.task_id)
-        if task is None or manifest.run != self.run or set(manifest.outputs) != {OUTPUTS[task.kind]}:
+        if task is None or manifest.run != self.run:
             return
-        if keys.is_output(manifest.outputs[OUTPUTS[task.kind]], self.run, task):
+        expected = [OUTPUTS[task.kind]] if task.kind in OUTPUTS else []
+        is_granted = all(keys.is_output(blob, self.run, task) for blob in manifest.outputs.values())
+        if list(manifest.outputs) == expected and is_granted:
             self._answer(task, manifest)
             facts = {"encodes": manifest.encodes, "seconds": manifest.seconds, "worker": manifest.worker}
             self.journal.record("answered", at, 0, task=manifest.task_id, **facts)

@@ -42,6 +42,7 @@ from quorate.workers.class_texts import check_classes
 from quorate.workers.data.owners import Owner
 from quorate.workers.execution import training_device
 from quorate.workers.execution.blob_client import BlobClient, FutureUpload
+from quorate.workers.execution.cache_filler import CacheFiller
 from quorate.workers.execution.client_tasks import ClientTask
 from quorate.workers.execution.failures import machine_fault, redact_urls, task_failure, version_mismatch
 from quorate.workers.execution.heartbeat import HEARTBEAT_S, INTERVAL_S, repeating, report
@@ -91,6 +92,7 @@ class Worker:
         self.name, self.stream, self.state, self.site = name, stream, state, site
         self.files, self.shared, self._too_slow = files, shared, False
         device.use_exact_arithmetic()
+        self._filler = CacheFiller()
         self._blobs = BlobClient(files=files)
         self._resources = Resources(cache, site, self._blobs)
         self._private: PrivateStore = (
@@ -164,6 +166,8 @@ class Worker:
         setting, method = self._prepare(task)
         if task.kind == "init":
             return self._init(task, setting, method)
+        if task.kind == "encode":
+            return self._encode(task, setting)
         if task.kind == "merge":
             return self._refine(task, setting, method)
         if method.traits.mixed:
@@ -257,6 +261,12 @@ class Worker:
             raise ConfigError(f"{type(method).__name__} starts with server tensors, which version 0 cannot hold")
         data, later = write_state(state, verdict.warnings), self._training_upload(state, setting, method)
         return TaskOutput(outputs={"state": self._blobs.upload(task.outputs["state"], data, later)[0]})
+
+    def _encode(self, task: Task, setting: Setting) -> TaskOutput:
+        """Put some more features into the cache."""
+        features = self._resources.features(setting.experiment.model.backbone)
+        owners = self._resources.owners_in(task)
+        return TaskOutput(encodes=self._filler.fill(features, owners, task.deadline_s))
 
     def _training_upload(self, state: State, setting: Setting, method: Method) -> FutureUpload | None:
         """What each training task of the pool will upload; None for sites, whose connections differ."""
