@@ -15,6 +15,8 @@ from importlib.machinery import ModuleSpec, PathFinder
 from types import CodeType, ModuleType
 from typing import Any
 
+from quorate.old_names import RENAMED
+
 PACKAGES = ("orchestrator", "workers", "schemas", "infra")
 MOVED = {
     "infra.celery_reader": "infra.celery_transport",
@@ -213,11 +215,22 @@ class OldModule(ModuleType):
     """An old name of one or several modules."""
 
     def __getattr__(self, name: str) -> Any:
-        for path in () if name.startswith("__") else new_paths(self.__name__):
-            found = getattr(importlib.import_module(path), name, None)
+        home, _, new_name = RENAMED.get(self.__name__, {}).get(name, name).rpartition(".")
+        paths = [f"quorate.{home}"] if home else new_paths(self.__name__)
+        for path in () if name.startswith("__") else paths:
+            found = getattr(importlib.import_module(path), new_name, None)
             if found is not None and not isinstance(found, ModuleType):  # modules have old names of their own
                 return found
         raise AttributeError(f"module {self.__name__!r} has no attribute {name!r}")
+
+    def __dir__(self) -> list[str]:
+        return sorted({*super().__dir__(), *self.__all__})
+
+    @property
+    def __all__(self) -> list[str]:
+        names = {name for path in new_paths(self.__name__) for name in dir(importlib.import_module(path))}
+        names.update(RENAMED.get(self.__name__, ()))
+        return sorted(name for name in names if not name.startswith("_") and hasattr(self, name))
 
 
 def renamed(name: str) -> str:

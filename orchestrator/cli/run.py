@@ -54,15 +54,16 @@ def run(  # noqa: PLR0917 (click names each)
     except launcher.Interrupted as e:
         formatting.print_error(f"interrupted; continue with: quorate run --resume {e.run}")
         sys.exit(130)
-    if as_json:
-        click.echo(report.model_dump_json(indent=2))
-    else:
-        _print(report, folder)
+    print_result(report, folder, as_json=as_json)
     if report.status != "finished":
         sys.exit(1)
 
 
-def _print(report: Report, folder: Path) -> None:
+def print_result(report: Report, folder: Path, *, as_json: bool) -> None:
+    """Print the report of a run that has ended."""
+    if as_json:
+        click.echo(report.model_dump_json(indent=2))
+        return
     console = formatting.stdout()
     plain_text.print_report(report, console)
     click.echo(f"{folder}/ holds {', '.join(sorted(p.name for p in folder.iterdir()))}")

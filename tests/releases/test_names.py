@@ -1,0 +1,55 @@
+"""The public names of earlier releases.
+
+names.txt has a module and its names on each line: all of commit 4771cda, and those of 2845863 that have an equivalent.
+"""
+
+import importlib
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from quorate.infra.state import FileState
+from quorate.schemas.errors import ConfigError, LeaseLost
+from tests.toys import experiment, paint
+
+pytestmark = pytest.mark.filterwarnings("ignore:.* is now quorate:DeprecationWarning")
+
+
+def test_no_name_is_missing() -> None:
+    lines = map(str.split, Path(__file__).with_name("names.txt").read_text().splitlines())
+    released = [(module, name) for module, *names in lines for name in names]
+    assert [(module, name) for module, name in released if not hasattr(importlib.import_module(module), name)] == []
+
+
+def test_a_star_imports_present_and_renamed_names() -> None:
+    found: dict[str, Any] = {}
+    exec("from schemas.errors import *\nfrom schemas.log import *", found)
+    assert found["ConfigError"] is ConfigError and found["Share"] is found["LedgerEntry"]
+    assert "ConfigError" in dir(importlib.import_module("schemas.errors"))
+
+
+def test_a_tenure_keeps_others_out_until_it_ends(tmp_path: Path) -> None:
+    from orchestrator.tenure import Tenure
+
+    first, second = (Tenure("run", owner, FileState(tmp_path)) for owner in "ab")
+    first.begin()
+    assert first.due() and first.keep(1)
+    with pytest.raises(LeaseLost):
+        second.begin()
+    first.end()
+    second.begin()
+    second.end()
+
+
+def test_carry_out_runs_a_file(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    from orchestrator.command import carry_out, run
+
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("QUORATE_CACHE", str(tmp_path / "cache"))
+    monkeypatch.setattr("quorate.infra.logs.setup", lambda level: None)  # it would outlast the test
+    file = tmp_path / "toy.yaml"
+    file.write_text(experiment(paint(tmp_path / "images"), rounds={"floor": 2}).model_dump_json())
+    report, folder = carry_out(file, name="a", resume=None, quiet=True, overrides=("rounds.versions=1",))
+    assert (report.version, folder.name) == (1, "a")
+    assert run(None, name=None, resume="a", as_json=True, overrides=()) == 0

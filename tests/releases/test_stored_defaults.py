@@ -1,0 +1,51 @@
+"""Runs of commit 4771cda keep the defaults, the split and the features that they had.
+
+`runs_of_4771cda.tar.xz` is a folder in which that commit ran each METHOD.yaml twice, with late updates: to its end, and
+until it was interrupted after version 2 of 5. expected.json has what it said of the first.
+"""
+
+import json
+import tarfile
+from pathlib import Path
+
+import numpy as np
+import pytest
+from click.testing import CliRunner
+from safetensors.torch import load_file
+
+import quorate
+from quorate.orchestrator.api.launcher import launch
+from quorate.orchestrator.cli.audit import audit
+
+pytestmark = pytest.mark.parametrize("method", ["fedclip", "fedavg", "gda"])
+
+
+@pytest.fixture(autouse=True)
+def stored(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    with tarfile.open(Path(__file__).with_name("runs_of_4771cda.tar.xz")) as sample:
+        sample.extraction_filter = getattr(tarfile, "data_filter", None)  # Python 3.11.3 and older have none
+        sample.extractall(tmp_path)
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("QUORATE_CACHE", str(tmp_path / "cache"))
+
+
+def test_a_finished_run_says_and_predicts_what_it_did(method: str) -> None:
+    expected = json.loads(Path("expected.json").read_text())[method]
+    result = quorate.load(method, plugins=["tests.toys:ToyBackbone"])
+    assert result.accuracy == expected["accuracy"]
+    np.testing.assert_allclose(result.predict_proba("pictures/flat/blue/000.png"), expected["probabilities"], atol=1e-5)
+
+
+@pytest.mark.parametrize("by", ["name", "file"])
+def test_an_interrupted_run_ends_as_in_its_release(method: str, by: str) -> None:
+    run = f"{method}-interrupted"
+    if by == "name":
+        launch(None, name=None, resume=run, quiet=True)
+    else:
+        quorate.run(f"{method}.yaml", name=run, verbose=False)
+    found, then = quorate.load(run), quorate.load(method)
+    assert (found.details.ledger, found.details.encodes) == (then.details.ledger, 0)
+    assert CliRunner().invoke(audit, [run]).exit_code == 0
+    tensors = load_file(found.adapter_file)
+    for name, tensor in load_file(then.adapter_file).items():
+        assert (tensors[name] - tensor).norm() <= 1e-4 * tensor.norm(), name  # processors round differently
