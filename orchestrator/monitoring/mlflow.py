@@ -4,6 +4,7 @@ import os
 import re
 import threading
 from collections.abc import Callable, Iterable, Iterator, Mapping
+from contextlib import closing, contextmanager
 from queue import SimpleQueue
 from typing import Any
 
@@ -28,16 +29,17 @@ DEFAULTS = {
 class MlflowRun:
     """One run in the MLflow experiment that has the name of its experiment. A run that is there already is continued.
 
-    Raises whatever MLflow's client raises.
+    defaults: the experiment with all defaults, which the journal lacks. Raises whatever MLflow's client raises.
     """
 
-    def __init__(self, uri: str, name: str) -> None:
+    def __init__(self, uri: str, name: str, defaults: Mapping[str, Any] | None = None) -> None:
         for variable, value in DEFAULTS.items():
             os.environ.setdefault(variable, value)
         from mlflow import MlflowClient  # noqa: PLC0415
 
         self.client, self.name, self.id = MlflowClient(uri), name, ""
         self.scalars, self.logged = Scalars(), set[tuple[str, int]]()
+        self.defaults, self.has_ended = defaults or {}, False
 
     def add(self, event: Event) -> None:
         """Log what the next event says."""
@@ -49,33 +51,49 @@ class MlflowRun:
         scalars = ((_key(tag), version, value) for tag, version, value in self.scalars.add(event))
         if new := [Metric(key, value, at, step) for key, step, value in scalars if (key, step) not in self.logged]:
             self.client.log_batch(self.id, metrics=new)
-        if event.event == "finished":
+        if event.event == "extended":  # MLflow does not let a parameter change
+            self.client.set_tag(self.id, "rounds.versions", event.facts["versions"])
+        self.has_ended = event.event == "finished"
+        if self.has_ended:
             self.client.set_terminated(self.id, STATUS[event.facts["status"]], at)
+
+    def close(self) -> None:
+        """Mark a run that has not ended as killed, until it is resumed."""
+        if self.id and not self.has_ended:
+            self.client.set_terminated(self.id, "KILLED")
 
     def _open(self, experiment: Mapping[str, Any], at: int) -> None:
         from mlflow.entities import Param  # noqa: PLC0415
 
         client, identity = self.client, digest(f"{self.name} {at}".encode())
         known = client.get_experiment_by_name(experiment["name"])
+        if known and known.lifecycle_stage == "deleted":
+            cure = f"mlflow experiments restore -x {known.experiment_id}"
+            raise ConfigError(f"cannot log to MLflow: its experiment {known.name} is deleted; restore it with `{cure}`")
         parent = known.experiment_id if known else client.create_experiment(experiment["name"])
         runs = client.search_runs([parent], f"tags.quorate_id = '{identity}'")
         run = runs[0] if runs else client.create_run(parent, at, {"quorate_id": identity}, self.name)
         self.id = run.info.run_id
         self.logged = {(key, m.step) for key in run.data.metrics for m in client.get_metric_history(self.id, key)}
-        client.log_batch(self.id, params=[Param(_key(key), value[:6000]) for key, value in _params(experiment)])
+        client.update_run(self.id, "RUNNING")
+        params = {_key(key): value[:6000] for key, value in (*_params(experiment), *_params(self.defaults))}
+        client.log_batch(self.id, params=[Param(key, params[key]) for key in params.keys() - run.data.params.keys()])
 
 
 class MlflowWriter:
     """Logs events in a thread, so that a slow or broken server cannot hold up the run.
 
     committed: returns the events that are committed so far. It is called when this process owns the run.
+    defaults: see MlflowRun.
     """
 
-    def __init__(self, uri: str, name: str, committed: Callable[[], Iterable[Event]]) -> None:
+    def __init__(
+        self, uri: str, name: str, committed: Callable[[], Iterable[Event]], defaults: Mapping[str, Any] | None = None
+    ) -> None:
         require_extra("MLflow", "mlflow")
         self.committed, self.cure = committed, f"quorate report {name} --mlflow URI logs the rest"
         self.queue: SimpleQueue[Event | None] = SimpleQueue()
-        self.thread = threading.Thread(target=self._write, args=(uri, name), name="mlflow", daemon=True)
+        self.thread = threading.Thread(target=self._write, args=(uri, name, defaults), name="mlflow", daemon=True)
 
     def watch(self, event: Event) -> None:
         """Take in the next event."""
@@ -94,9 +112,11 @@ class MlflowWriter:
         if self.thread.is_alive():
             print_error(f"MLflow is too slow ({self.cure})")
 
-    def _write(self, uri: str, name: str) -> None:
+    def _write(self, uri: str, name: str, defaults: Mapping[str, Any] | None) -> None:
         try:
-            write(iter(self.queue.get, None), uri, name)
+            with _explained(), closing(MlflowRun(uri, name, defaults)) as run:
+                for event in iter(self.queue.get, None):
+                    run.add(event)
         except ConfigError as e:
             print_error(f"{e.message} (the run goes on; {self.cure})")
 
@@ -104,10 +124,18 @@ class MlflowWriter:
 def write(events: Iterable[Event], uri: str, name: str) -> None:
     """Log the events of a run. Raises ConfigError."""
     require_extra("MLflow", "mlflow")
-    try:
+    with _explained():
         run = MlflowRun(uri, name)
         for event in events:
             run.add(event)
+
+
+@contextmanager
+def _explained() -> Iterator[None]:
+    try:
+        yield
+    except ConfigError:
+        raise
     except Exception as e:  # each of MLflow's stores has its own errors
         reason = " ".join(re.sub(r"://\S*@", "://", str(e)).split())[:200]
         raise ConfigError(f"cannot log to MLflow: {reason}", hint="name the address of a tracking server") from None
