@@ -1,5 +1,6 @@
 """Proposes an experiment for the images in a folder, as a YAML text with comments."""
 
+import io
 import json
 import re
 from collections.abc import Sequence
@@ -8,26 +9,39 @@ from math import ceil
 from pathlib import Path
 
 import numpy as np
+from PIL import Image
 
 from quorate.orchestrator.formatting import counted, plain
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import DataError
 from quorate.schemas.experiment import Data
+from quorate.workers.class_texts import PUBLISHED
+from quorate.workers.data.decoding import open_image
 from quorate.workers.data.image_files import decode, read
 from quorate.workers.data.owners import Owners, read_owners
 from quorate.workers.models.small import Small
 
 SIMULATED_OWNERS = 4
 SAMPLE = 20
-"""Images that are looked at to tell drawings from photographs."""
+"""Images of each owner that are looked at to tell icons from other pictures."""
 
-FLAT = 0.3
-"""The share of its pixels that have the same colour, from which on an image counts as a drawing."""
+ICON_SIDE = 128
+"""The most pixels a side of an icon that is not transparent."""
+
+THUMBNAIL, COLOURS, FLAT = 64, 8, 0.55
+"""In a thumbnail of an icon with so many pixels a side, so many colours fill at least this share."""
+
+DARK = 64
+"""Up to this brightness a corner is black, as in a medical scan."""
+
+MOSTLY = 0.75
+"""An owner has icons if this share of its images look like one."""
 
 MOST_NAMES = 12
 """Names in a comment."""
 
-PHOTOS = "{name: open_clip, params: {model: ViT-B-32, pretrained: laion2b_s34b_b79k}}"
+PHOTOS = PUBLISHED
+DOWNLOAD = "the first run downloads it (816 MB)"
 TEXT = """\
 # Paths are relative to this file. `quorate check` shows all other settings with their defaults.
 name: {name}
@@ -41,21 +55,28 @@ data:
 model:
   backbone: {backbone}
   # {reason}
-method: {{name: fedclip}}  # others: quorate list method
+method: logistic  # others: quorate list method
 rounds:
   versions: 20
   in_flight: {in_flight}  # how many clients are asked at the same time
   quorum: {quorum}  # how many updates make a new version
   floor: {floor}  # with how many a round may close at its deadline
+evaluate:
+  personal: true  # each owner adapts the joint model to its own images
+  # score: balanced_accuracy  # if rare classes matter as much as common ones
 """
 
 
 @dataclass(frozen=True)
 class Proposal:
-    """An experiment for a folder of images. text: the YAML. owners: who has which images by it."""
+    """An experiment for a folder of images. text: the YAML. owners: who has which images by it.
+
+    backbone: a sentence on which one it names, and why.
+    """
 
     text: str
     owners: Owners
+    backbone: str = ""
 
 
 def propose(images: Path, root: str, name: str, cache: Path) -> Proposal:
@@ -77,14 +98,14 @@ def propose(images: Path, root: str, name: str, cache: Path) -> Proposal:
         partition = f"{{name: dirichlet, params: {{clients: {SIMULATED_OWNERS}}}}}"
         note = "there is only one domain, so the owners are simulated, each with other classes"
     backbone, reason = _backbone(owners)
-    in_flight = min(len(owners.clients), 8)
+    in_flight = len(owners.clients)
     text = TEXT.format(
         name=json.dumps(name), root=json.dumps(root, ensure_ascii=False), partition=partition, backbone=backbone,
         reason=reason, classes=f"{counted(len(owners.classes), 'class')}: {_names(owners.classes)}",
         owners=f"{counted(len(owners.clients), 'owner')}: {_names(list(owners.clients))} ({note})",
         in_flight=in_flight, quorum=ceil(0.75 * in_flight), floor=ceil(in_flight / 2),
     )  # fmt: skip
-    return Proposal(text, owners)
+    return Proposal(text, owners, f"backbone {backbone}: {reason}")
 
 
 def run_name(folder: Path) -> str:
@@ -94,25 +115,34 @@ def run_name(folder: Path) -> str:
 
 def _backbone(owners: Owners) -> tuple[str, str]:
     """The backbone that fits the images, and why."""
-    paths = [path for owner in owners.clients.values() for path in owner.images.paths]
-    unknown = Small(Small.Params()).unknown(owners.classes)
-    if unknown:
-        return PHOTOS, f"the bundled CLIP `small` does not know {_names(unknown)}"
-    if not _are_drawings(paths[:: ceil(len(paths) / SAMPLE)]):
-        return PHOTOS, "for photographs; downloaded once. For icons and drawings: {name: small}, which is bundled"
-    return "{name: small}", f"bundled, for icons and drawings. For photographs: {PHOTOS}"
+    if not all(_has_icons(owner.images.paths) for owner in owners.clients.values()):
+        return PHOTOS, DOWNLOAD
+    if unknown := Small(Small.Params()).unknown(owners.classes):
+        return PHOTOS, f"{DOWNLOAD}; the bundled CLIP `small` does not know {_names(unknown)}"
+    return "small", f"bundled, and only for icons; for other images write {PHOTOS}"
 
 
-def _are_drawings(paths: Sequence[Path]) -> bool:
-    """Whether most of the images have large areas of one colour."""
-    shares = []
-    for path in paths:
-        try:
-            pixels = np.asarray(decode(path, read(path)).resize((64, 64))).reshape(-1, 3) // 16
-        except DataError:  # `quorate check` names it
-            continue
-        shares.append(np.unique(pixels, axis=0, return_counts=True)[1].max() / len(pixels))
-    return bool(shares) and float(np.median(shares)) >= FLAT
+def _has_icons(paths: Sequence[Path]) -> bool:
+    sample = paths[:: max(1, len(paths) // SAMPLE)]
+    return sum(map(_is_icon, sample)) >= MOSTLY * len(sample)
+
+
+def _is_icon(path: Path) -> bool:
+    """Whether an image is small or transparent, and has a few flat colours. A doubtful one is no icon."""
+    data = read(path)
+    with open_image(io.BytesIO(data)) as image:
+        is_transparent = image.has_transparency_data and np.asarray(image.convert("RGBA"))[..., 3].min() == 0
+        if image.format == "JPEG" or (max(image.size) > ICON_SIDE and not is_transparent):
+            return False
+    return _is_flat(decode(path, data))
+
+
+def _is_flat(image: Image.Image) -> bool:
+    pixels = np.asarray(image.resize((THUMBNAIL, THUMBNAIL), Image.Resampling.NEAREST))
+    counts = np.sort(np.unique(pixels.reshape(-1, 3), axis=0, return_counts=True)[1])
+    if max(image.size) > THUMBNAIL:
+        counts = counts[:-1]  # without the background, because it may be a photo of a product on white
+    return bool(counts[-COLOURS:].sum() >= FLAT * counts.sum() and pixels[0, 0].max() > DARK)
 
 
 def _names(names: Sequence[str]) -> str:

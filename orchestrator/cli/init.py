@@ -31,7 +31,8 @@ def init(images: Path, to: Path | None) -> None:
     target.write_text(proposal.text, encoding="utf-8")
     owners, classes = counted(len(proposal.owners.clients), "owner"), counted(len(proposal.owners.classes), "class")
     file = plain(shlex.quote(str(target)))
-    click.echo(f"wrote {plain(str(target))}: {owners}, {classes}\nnext: quorate check {file}, then quorate run {file}")
+    click.echo(f"wrote {plain(str(target))}: {owners}, {classes}\n{proposal.backbone}")
+    click.echo(f"next: quorate check {file}, then quorate run {file}")
 
 
 def _relative(path: Path, folder: Path) -> str:

@@ -2,6 +2,7 @@
 
 from pathlib import Path
 
+import numpy as np
 import pytest
 from click.testing import CliRunner
 from PIL import Image, ImageDraw
@@ -29,7 +30,8 @@ def made(*words: str) -> str:
 def test_each_domain_is_an_owner_and_the_file_runs(folder: Path) -> None:
     paint(folder / "my images")
     said = made("my images")
-    assert "wrote my-images.yaml: 3 owners, 3 classes\nnext: quorate check my-images.yaml" in said
+    assert "wrote my-images.yaml: 3 owners, 3 classes\n" in said and "\nnext: quorate check my-images.yaml" in said
+    assert "backbone google/siglip-base-patch16-224: the first run downloads it (816 MB)" in said
     text = Path("my-images.yaml").read_text()
     assert "# 3 classes: amber, blue, green\n" in text and "# 3 owners: flat-0, noisy-0, striped-0 (" in text
     result = quorate.run("my-images.yaml", model="tests.toys:ToyBackbone", rounds={"versions": 1}, verbose=False)
@@ -53,6 +55,37 @@ def test_the_backbone_fits_the_images_and_the_words(folder: Path) -> None:
     made("drawn", "--to", "other.yaml")
     assert "`small` does not know qwxyz" in Path("other.yaml").read_text()
     assert plan(read_experiment(Path("other.yaml"))).experiment.model.backbone.name == "open_clip"
+
+
+@pytest.mark.parametrize(
+    ("side", "background", "is_photo", "is_icon"),
+    [
+        pytest.param(64, "white", False, True, id="icon"),
+        pytest.param(256, "#0000", False, True, id="large transparent icon"),
+        pytest.param(227, "white", False, False, id="sketch"),
+        pytest.param(64, "black", True, False, id="scan"),
+        pytest.param(128, "white", True, False, id="product on white"),
+        pytest.param(256, "#0000", True, False, id="product cut out"),
+    ],
+)
+def test_one_owner_without_icons_needs_a_published_model(
+    folder: Path, side: int, background: str, is_photo: bool, is_icon: bool
+) -> None:
+    photo = Image.fromarray(np.random.default_rng(0).integers(0, 256, (side // 2, side // 2, 3), np.uint8))
+    icon, other = Image.new("RGB", (64, 64), "white"), Image.new("RGBA", (side, side), background)
+    other.paste(photo if is_photo else Image.new("RGB", photo.size, "red"), (8, 8))
+    for owner, image in {"a": icon, "b": icon, "c": other}.items():
+        for name in ("cat", "dog"):
+            (folder / "all" / owner / name).mkdir(parents=True)
+            image.save(folder / "all" / owner / name / "0.png")
+    assert (quorate.init("all")["model"]["backbone"] == "small") == is_icon
+
+
+def test_an_experiment_without_a_backbone_is_warned_of(folder: Path) -> None:
+    experiment = quorate.init(paint(folder / "all"))
+    del experiment["model"]
+    assert "no backbone is named" in str(quorate.check(experiment))
+    assert "no backbone is named" not in str(quorate.check(experiment, model="tiny"))
 
 
 def test_a_single_domain_has_simulated_owners(folder: Path) -> None:
