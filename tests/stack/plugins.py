@@ -16,6 +16,7 @@ from quorate.workers.methods.feddf import FedDF
 from quorate.workers.methods.perada import PerAda
 from quorate.workers.plugins import load
 from quorate.workers.tensors import Tensors
+from tests.toys import ToyBackbone
 
 
 class Blocking:
@@ -150,6 +151,16 @@ class Told:
 
         method.train = told
         return method
+
+
+class SlowBackbone(ToyBackbone):
+    """Encodes 20 images a second."""
+
+    is_slow = True
+
+    def encode_images(self, batch: torch.Tensor) -> torch.Tensor:
+        time.sleep(len(batch) / 20)
+        return super().encode_images(batch)
 
 
 def obey(orders: Path, name: str) -> None:
