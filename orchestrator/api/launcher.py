@@ -20,6 +20,7 @@ from quorate.orchestrator.api import run_names
 from quorate.orchestrator.api.progress import Progress, Reporter
 from quorate.orchestrator.api.signals import Interrupts
 from quorate.orchestrator.experiment import preflight
+from quorate.orchestrator.experiment.defaults import with_defaults
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.formatting import print_error
 from quorate.orchestrator.monitoring import progress_display
@@ -158,7 +159,7 @@ def _exporters(plan: Plan, name: str, environment: Settings, commits: Commits) -
         if environment.mlflow:
             from quorate.orchestrator.monitoring.mlflow import MlflowWriter  # noqa: PLC0415
 
-            tracker = MlflowWriter(environment.mlflow, name, commits.journal)
+            tracker = MlflowWriter(environment.mlflow, name, commits.journal, with_defaults(plan))
             stack.callback(tracker.close)
             watchers.append(tracker.watch)
         yield watchers
