@@ -25,6 +25,7 @@ RENAMED = {
     "orchestrator.card": {"OWN_ELSEWHERE": "PERSONAL_MISSING", "ELSEWHERE": "OTHER_BACKBONES"},
     "orchestrator.charts": {"FATE": "COLOURS", "STYLE": "orchestrator.reports.html.drawing.STYLE"},
     "orchestrator.cli": {
+        "list_": "orchestrator.cli.list.list",
         "FILE": "orchestrator.cli.options.FILE", "SET": "orchestrator.cli.options.SET",
         "run": "orchestrator.cli.run.run", "report": "orchestrator.cli.report.report",
         "compare": "orchestrator.cli.compare.compare", "data": "orchestrator.cli.data.data",
@@ -147,7 +148,6 @@ RENAMED = {
     "workers.plugins": {"absolute": "absolute_paths"},
     "workers.private": {
         "KEPT": "KEPT_VERSIONS", "PoolPrivate": "PrivateBlobs", "SitePrivate": "PrivateFiles",
-
     },
     "workers.reach": {"FIRST_S": "FIRST_WAIT_S", "LONGEST_S": "MAX_WAIT_S", "SPARED": "REPORTING_SHARE"},
     "workers.tower": {"frozen": "image_tower", "spoken": "parameter_name", "Inside": "TowerModel"},

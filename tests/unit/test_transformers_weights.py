@@ -12,7 +12,7 @@ import transformers
 from PIL import Image
 
 from quorate.schemas.errors import ConfigError
-from quorate.workers.models import _export, _transformers
+from quorate.workers.models import _export, _siglip, _transformers
 from quorate.workers.models.open_clip import OpenClip
 from tests.transformers_clip import save_clip
 
@@ -61,11 +61,33 @@ def test_what_a_config_leaves_out_has_the_default_of_transformers():
         assert ours[tower].items() <= theirs[tower].items()
 
 
+def test_the_defaults_of_siglip_are_those_of_transformers():
+    theirs = transformers.SiglipConfig().to_dict()
+    assert all(values.items() <= theirs[tower].items() for tower, values in _siglip.Config().model_dump().items())
+
+
+def test_coca_is_refused_in_half_precision(saved):
+    with pytest.raises(ConfigError, match="CoCa only in fp32"):
+        backbone(model="coca_ViT-B-32", weights=saved[0] / "model.safetensors", quick_gelu=False, precision="bf16")
+
+
+def test_an_export_holds_the_tokenizer_of_a_folder(saved, tmp_path):
+    _export.write(backbone(weights=saved[0]), folder := tmp_path / "own")
+    config = json.loads((folder / "open_clip_config.json").read_bytes())
+    config["model_cfg"]["text_cfg"]["hf_tokenizer_name"] = "us/words"
+    (folder / "open_clip_config.json").write_text(json.dumps(config))
+    transformers.ByT5Tokenizer().save_pretrained(folder)
+    _export.write(backbone(weights=folder), tmp_path / "exported")
+    found, expected = (open_clip.get_tokenizer(f"local-dir:{tmp_path / name}")(TEXTS) for name in ("exported", "own"))
+    assert torch.equal(found, expected)
+
+
 def test_an_older_model_is_found_by_its_name_in_the_cache_of_the_hub(saved, tmp_path, monkeypatch):
     (folder, model), revision = saved, "a" * 40
     snapshot = tmp_path / "models--us--clip" / "snapshots" / revision
     snapshot.mkdir(parents=True)
     shutil.copy(folder / "config.json", snapshot)
+    (snapshot / "open_clip_config.json").write_text("{}")  # another program has fetched it
     older = model.state_dict() | {"text_model.embeddings.position_ids": torch.arange(16)[None]}
     torch.save(older, snapshot / "pytorch_model.bin")
     monkeypatch.setattr(huggingface_hub.constants, "HF_HUB_CACHE", str(tmp_path))
@@ -87,6 +109,8 @@ def test_an_export_holds_the_backbone_in_the_form_of_open_clip(saved, tmp_path):
     ("file", "change", "message"),
     [
         ("config.json", {"model_type": "blip"}, "model_type: Input should be 'clip' or 'siglip'"),
+        ("config.json", '{"model_type": "siglip"}', "it has no spiece.model"),
+        ("config.json", '{"model_type": "siglip", "vision_config": {"hidden_size": 8}}', "none of the sizes"),
         ("config.json", {"text_config": {"hidden_act": "gelu"}}, "different activations"),
         ("config.json", {"text_config": {"layer_norm_eps": 1e-6}}, "layer_norm_eps"),
         ("config.json", {"text_config": {"num_hidden_layers": 10**9}}, "num_hidden_layers"),

@@ -1,0 +1,141 @@
+"""The recommended backbone with its real weights: from its name on the hub to an export."""
+
+import json
+import runpy
+import shutil
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+
+import numpy as np
+import onnxruntime
+import open_clip
+import pytest
+import torch
+import transformers
+from PIL import Image
+from safetensors.torch import load_file
+
+import quorate
+from quorate.orchestrator.api.functions import read
+from quorate.orchestrator.api.new_experiment import DOWNLOAD
+from quorate.orchestrator.experiment.loader import plan
+from quorate.schemas.experiment import Setting
+from quorate.schemas.messages import ALL
+from quorate.workers.class_texts import PUBLISHED
+from quorate.workers.data.features import Features
+from quorate.workers.data.shapes import generator
+from quorate.workers.models.open_clip import OpenClip
+from quorate.workers.setting import agree
+
+pytestmark = pytest.mark.published
+CLASSES = ("boat", "butterfly")
+TEXTS = ["a photo of a dog.", "Two  DOGS,\trunning!", "rolled-in_scale", "Größe 猫 🐈", "", "(x) a/b <c>", "word " * 90]
+NEW = [f"new/{name}.png" for name in CLASSES]
+
+
+@pytest.fixture(scope="module", autouse=True)
+def folder(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
+    with pytest.MonkeyPatch.context() as patch:
+        patch.chdir(tmp_path_factory.mktemp("siglip"))
+        patch.setenv("QUORATE_CACHE", str(Path("cache").absolute()))
+        for name in CLASSES:
+            files = [f"images/{owner}/{name}/{i}.jpg" for owner in "ab" for i in range(5)]
+            for number, file in enumerate(map(Path, [*files, f"new/{name}.png"])):
+                file.parent.mkdir(parents=True, exist_ok=True)
+                Image.fromarray(generator.image(0, "cartoon", name, number)).resize((200, 160)).save(file)
+        yield
+        shutil.rmtree("exported", ignore_errors=True)  # more than a gigabyte
+
+
+@pytest.fixture(scope="module")
+def siglip() -> OpenClip:
+    return OpenClip(OpenClip.Params(repo=PUBLISHED))
+
+
+@pytest.fixture(scope="module")
+def result() -> quorate.Result:
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setitem(sys.modules, "transformers", None)  # a plain install does not have it
+        return quorate.run(quorate.init("images"), verbose=False)
+
+
+@torch.no_grad()
+def test_tokens_pixels_and_features_are_those_of_transformers(siglip: OpenClip) -> None:
+    tokenizer = transformers.AutoTokenizer.from_pretrained(PUBLISHED)
+    tokens = tokenizer(TEXTS, padding="max_length", truncation=True, return_tensors="pt").input_ids
+    assert torch.equal(siglip._tokenizer(TEXTS), tokens)
+    assert siglip.overlong(TEXTS) == TEXTS[-1:]
+    with Image.open(NEW[0]) as image:
+        pixels = siglip.preprocess(image)[None]
+        processed = transformers.SiglipImageProcessorPil.from_pretrained(PUBLISHED)(image, return_tensors="pt")
+    torch.testing.assert_close(pixels, processed.pixel_values)
+    model = transformers.SiglipModel.from_pretrained(PUBLISHED)
+    ours = siglip.encode_images(pixels), siglip.encode_texts(TEXTS[:2])
+    theirs = model.vision_model(pixels).pooler_output, model.text_model(tokens[:2]).pooler_output
+    torch.testing.assert_close(ours, theirs, atol=1e-4, rtol=0)
+    assert siglip.scale == pytest.approx(float(model.logit_scale.exp()))
+    assert torch.equal(siglip.encode_images(torch.cat([-pixels] * 3 + [pixels]))[3:], ours[0])
+
+
+def test_the_fingerprint_stays_and_init_knows_the_size(siglip: OpenClip) -> None:
+    assert siglip.fingerprint == "3d1dfb91d026ae3f78a18978a1318609449a4db4d6e950cfc0a95e30b6f2385f"
+    files = [file for file in siglip.checkpoint.weights.parent.iterdir() if file.suffix != ".bin"]
+    assert f"{sum(file.stat().st_size for file in files) / 1e6:.0f} MB" in DOWNLOAD
+
+
+def test_what_init_writes_trains_and_predicts(result: quorate.Result) -> None:
+    assert (result.details.version, result.details.encodes) == (20, 20)
+    assert result.predict(NEW) == list(CLASSES)
+
+
+def test_load_py_and_onnx_predict_the_same(
+    result: quorate.Result, siglip: OpenClip, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    exported, expected = result.export("exported", onnx=True), result.predict_proba(NEW[0])
+    assert json.loads((exported / "config.json").read_text())["backbone"]["params"] == {"repo": PUBLISHED}
+    assert torch.equal(open_clip.get_tokenizer("local-dir:exported/backbone")(TEXTS), siglip._tokenizer(TEXTS))
+    monkeypatch.setattr(sys, "argv", ["load.py", NEW[0]])
+    monkeypatch.syspath_prepend(exported)
+    program = runpy.run_path(str(exported / "load.py"))
+    np.testing.assert_allclose([program["probabilities"]], expected, atol=1e-3)
+    pixels = result.model.preprocess(Path(NEW[0]).read_bytes())[None]
+    torch.testing.assert_close(program["clip"].encode_image(pixels), siglip.encode_images(pixels), atol=1e-4, rtol=0)
+    (found,) = onnxruntime.InferenceSession(exported / "model.onnx").run(None, {"images": pixels.numpy()})
+    np.testing.assert_allclose(found, expected, atol=5e-3)
+
+
+def test_lora_changes_every_matrix_and_predicts() -> None:
+    parts = enumerate(("train", "test"))
+    rows = [f"images/a/{name}/{i}.jpg,{name},{part}" for i, part in parts for name in CLASSES]
+    Path("few.csv").write_text("\n".join(["path,label,split", *rows]) + "\n")
+    trained = quorate.run(
+        {"name": "lora", "data": {"name": "csv", "params": {"file": "few.csv"}}, "model": PUBLISHED},
+        method={"name": "fedavg", "params": {"adapter": "lora", "epochs": 1}},
+        rounds={"versions": 1, "in_flight": 1, "quorum": 1, "floor": 1},
+        verbose=False,
+    )
+    factors = [tensor for name, tensor in load_file(trained.adapter_file).items() if name.endswith("-up")]
+    assert len(factors) == 1 + 12 * 4 + 5  # patches, blocks and pooling
+    assert all(factor.any() for factor in factors)
+    assert trained.predict(NEW) == list(CLASSES)
+
+
+@pytest.mark.parametrize(
+    ("name", "params"), [("promptfl", {}), ("fedins", {"inside": True}), ("fedavg", {"adapter": "tower"})]
+)
+def test_a_model_inside_a_tower_starts_as_zero_shot_and_has_gradients(
+    siglip: OpenClip, name: str, params: dict[str, object], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("quorate.workers.methods.fedins.SPREAD", 0.0)  # its scales and shifts start with noise
+    experiment = read({"sites": ["a"], "model": PUBLISHED, "method": {"name": name, "params": params}}, None, {})
+    features, method = Features(siglip, Path("cache")), plan(experiment).method
+    setting = agree(Setting(experiment=experiment, classes=CLASSES, fingerprint=siglip.fingerprint), features)
+    x = features.images([Path(NEW[0])]).features
+    model = method.build(setting, ALL, torch.Generator().manual_seed(0))
+    with Image.open(NEW[0]) as image:
+        logits = model(x if method.traits.cached else siglip.preprocess(image)[None])
+    zero_shot = setting.scale * torch.nn.functional.normalize(x) @ setting.texts.T
+    torch.testing.assert_close(logits, zero_shot, atol=0.02, rtol=0)
+    logits[0, 0].backward()
+    assert max(model.parameters(), key=torch.numel).grad.any()
