@@ -6,6 +6,7 @@ Everything here is on the CPU and needs no random numbers. Scores are logits, or
 import math
 import time
 from dataclasses import dataclass
+from itertools import product
 
 import torch
 from torch.nn import functional
@@ -13,9 +14,10 @@ from torch.nn import functional
 from quorate.workers.method import Examples
 from quorate.workers.rare_classes import balanced_weights
 
-CANDIDATES = tuple((penalty, prior) for prior in (1.0, 0.0) for penalty in (0.03, 0.003, 0.0003, 0.3, 3.0))
+PENALTIES = (0.03, 0.003, 0.0003, 0.3, 3.0)
+CANDIDATES = (*product(PENALTIES, (1.0, 0.0)), (100.0, 1.0))
 """The L2 penalty, relative to the variance of the features, and the weight of the zero-shot head that it pulls to.
-An owner without validation images takes the first."""
+An owner without validation images takes the first. The last is next to zero-shot itself."""
 
 BIAS_INPUT = 1.0
 """The constant feature whose weight is the bias. Its penalty keeps the scores of absent classes finite."""

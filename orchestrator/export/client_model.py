@@ -65,8 +65,7 @@ def chosen(
         hint = "owners adapt the last version when they evaluate it; leave out the client for the joint model"
         raise ConfigError(f"{client} has no personal model of version {adapter.facts.version}", hint=hint)
     if trained.facts.client is None and len(by_group(adapter)) < 2:
-        hint = "do not name a client, or run with evaluate.personal: true"
-        raise ConfigError(f"{adapter.facts.method.name} has one model for all clients", hint=hint)
+        raise ConfigError(f"{adapter.facts.method.name} has one model for all clients", hint="do not name a client")
     return trained
 
 

@@ -141,7 +141,7 @@ def _auc(scores: Scores) -> str:
         return ""
     if scores.auc_error is None:
         return f", AUC {scores.auc:.3f} within clients"
-    return f", AUC {scores.auc:.3f}" + (f" ± {scores.auc_error:.3f}" if round(scores.auc_error, 3) else "")
+    return f", AUC {scores.auc:.3f}" + (f"±{scores.auc_error:.3f}" if round(scores.auc_error, 3) else "")
 
 
 def closing_lines(report: Report) -> str:

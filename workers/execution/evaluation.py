@@ -70,9 +70,9 @@ class Evaluation:
 def pooled(result: ClientResult, clients: Sequence[Evaluation], spec: Evaluate) -> ClientResult:
     """The result of one client, with the sums over all clients of its task: that is smaller and reveals less."""
     sums: dict[str, Any] = {}
-    parts = {"predictions": [c.test for c in clients], "zero_shot_predictions": [c.zero_shot for c in clients]}
-    for name, scored in parts.items():
-        if (own := getattr(result, name)) and (whole := _joined(scored)):
+    after, before = _joined([c.test for c in clients]), _joined([c.zero_shot for c in clients])
+    for name, whole in (("predictions", after), ("zero_shot_predictions", before)):
+        if (own := getattr(result, name)) and whole:
             sums[name] = own.model_copy(update={"histograms": histograms(whole.logits, whole.y)})
     if spec.counts_validation and (val := _joined([c.val for c in clients])):
         ranks = spec.thresholds or spec.score == "auc"
