@@ -33,12 +33,15 @@ START = "start"
 TARGETS, MARKS = "targets", "marks"
 """Private tensors, beside SCORES: for each image its targets (N, C, K), and a few numbers to recognise it by."""
 
-RHO, POWER, RELAXATION = 0.1, 0.5, 1.5
+RELAXATION = 1.6
+"""The length of a step. ADMM converges for any below 2."""
 
 BIAS_PENALTY = 0.1
 """On the logits of the average image. It keeps a class without training images possible."""
 
 NEWTON_STEPS = 8
+"""Enough for 1,000 classes."""
+
 MARK_LENGTH, MARK_TOLERANCE = 32, 0.02
 """Machines round features differently, so an image is recognised by the direction of its feature's first numbers."""
 
@@ -209,7 +212,7 @@ def proximal_logits(logits: torch.Tensor, labels: torch.Tensor, sizes: torch.Ten
     """The s with the least size * cross_entropy(s, label) + |s - logits|^2 / 2. labels: one-hot. Classes come last.
 
     With u = size * softmax(s), it is s = a - u for a = logits + size * label. So u + log u = a - level, at the level
-    for which u sums to the size. Newton's method finds u and the level together, from a u that is too large.
+    for which u sums to the size. Newton's method finds that level, from one that is too low.
     """
     pulled = logits + sizes * labels
     wanted = pulled - pulled.amax(dim=-1, keepdim=True) + sizes + sizes.log()
@@ -228,7 +231,8 @@ def _wright_omega(x: torch.Tensor) -> torch.Tensor:
 
 
 def _rho(penalty: float) -> float:
-    return float(RHO * penalty**POWER)
+    """ADMM's weight, which only affects its speed. Near this value, 20 rounds gave the least training objective."""
+    return float(0.1 * penalty**0.3)
 
 
 def _head(model: Tensors) -> torch.Tensor:

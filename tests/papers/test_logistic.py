@@ -1,0 +1,135 @@
+"""`logistic` against scikit-learn, on features like real ones: a large common mean and small differences."""
+
+from dataclasses import replace
+
+import pytest
+import torch
+from sklearn.linear_model import LogisticRegression
+from torch.nn import functional
+
+from quorate.schemas.messages import ALL
+from quorate.workers.method import Client, Examples, added
+from quorate.workers.methods.logistic import Logistic, proximal_logits
+from quorate.workers.tensors import generator
+from quorate.workers.training import accuracy
+from tests import toys
+
+DIM, CLASSES = 48, 4
+CENTRES = torch.randn(CLASSES, DIM, generator=generator(0)) * 0.3
+CENTRES -= CENTRES.mean(dim=1, keepdim=True)
+MEANINGLESS = torch.randn(CLASSES, DIM, generator=generator(1))
+
+
+def drawn(count, seed, shares=(1.0,) * CLASSES):
+    y = torch.multinomial(torch.tensor(shares), count, replacement=True, generator=generator(seed, "y"))
+    return Examples(3 + CENTRES[y] + torch.randn(count, DIM, generator=generator(seed, "x")), y)
+
+
+def rows(examples, chosen):
+    return Examples(examples.x[chosen], examples.y[chosen])
+
+
+class Federation:
+    """Owners who each have a stretch of the images sorted by class."""
+
+    def __init__(self, train, owners=4, texts=MEANINGLESS, val=None, **params):
+        self.setting = replace(toys.setting(classes=len(texts)), texts=functional.normalize(texts), scale=50.0, dim=DIM)
+        self.method, self.version, self.private = Logistic(Logistic.Params(**params)), 0, {}
+        self.state = self.method.init(self.setting)
+        self.train, self.val = (
+            [rows(all_, part) for part in all_.y.argsort(stable=True).tensor_split(owners)]
+            for all_ in (train, drawn(200, 9) if val is None else val)
+        )
+
+    @property
+    def tensors(self):
+        return self.state.tensors[ALL]
+
+    def update(self, i):
+        private = self.private.get(i, {})
+        made = self.method.train(
+            Client("c", self.version, self.setting, self.tensors, self.train[i], self.val[i], private)
+        )
+        self.private[i] = made.private
+        return made.tensors
+
+    def run(self, versions=20, is_away=lambda owner, version: False):
+        for _ in range(versions):
+            total = {}
+            for owner in range(len(self.train)):
+                if not is_away(owner, self.version):
+                    total = added(total, self.update(owner))
+            self.state, self.version = self.method.merge(self.state, {ALL: total}, 1.0), self.version + 1
+        return self.method.restore(self.setting, ALL, self.tensors).requires_grad_(False)
+
+
+def distance(one, other):
+    x = drawn(500, 3).x
+    return float((one(x).softmax(dim=1) - other(x).softmax(dim=1)).abs().max())
+
+
+@pytest.mark.parametrize("classes", [2, 10, 300])
+@pytest.mark.parametrize("size", [0.1, 30.0, 1000.0])
+def test_the_proximal_step_ends_where_the_gradient_is_zero(classes, size):
+    logits = torch.randn(50, classes, generator=generator(0)) * torch.logspace(-1, 2, 50)[:, None]
+    labels = functional.one_hot(torch.arange(50) % classes, classes)
+    logits[::2] -= size * labels[::2]  # as for an image that is classified wrongly
+    found = proximal_logits(logits, labels, torch.tensor(size))
+    assert (found.softmax(dim=1) - labels + (found - logits) / size).abs().max() < 1e-3
+
+
+@pytest.mark.parametrize("class_weight", [None, "balanced"])
+def test_it_ends_at_the_pooled_logistic_regression_of_scikit_learn(class_weight):
+    train, test = drawn(600, 2, shares=(4.0, 2, 1, 1)), drawn(500, 3)
+    unit = functional.normalize(train.x).double()
+    inverse_penalty = 1 / (0.3 * float(unit.var(dim=0, correction=0).sum()))
+    pooled = LogisticRegression(C=inverse_penalty, class_weight=class_weight, tol=1e-8, max_iter=5000)
+    expected = pooled.fit(unit.numpy(), train.y.numpy()).predict_proba(functional.normalize(test.x).numpy())
+    model = Federation(train, penalties=[0.3], priors=[0], class_weight=class_weight).run()
+    assert abs(model(test.x).softmax(dim=1).numpy() - expected).max() < 0.01
+
+
+def test_the_result_does_not_depend_on_who_owns_which_image():
+    assert distance(*(Federation(drawn(300, 2), owners).run(4) for owners in (1, 100))) < 1e-3
+
+
+def test_owners_that_are_away_in_turn_lead_to_the_same_head():
+    always, in_turn = (Federation(drawn(300, 2), penalties=[0.3], priors=[0]) for _ in range(2))
+    assert distance(always.run(), in_turn.run(is_away=lambda owner, version: owner == version % 4)) < 0.02
+
+
+@pytest.mark.parametrize(("texts", "prior"), [(CENTRES, 1), (MEANINGLESS, 0)], ids=["right", "meaningless"])
+def test_validation_keeps_class_texts_that_are_right_and_drops_others(texts, prior):
+    federation = Federation(drawn(24, 2), texts=texts, priors=[1 - prior, prior])
+    federation.run()
+    assert federation.tensors["chosen"][1] == prior
+
+
+def test_validation_chooses_a_strong_penalty_for_random_labels():
+    federation = Federation(replace(drawn(200, 2), y=drawn(200, 5).y))
+    federation.run()
+    assert float(federation.tensors["chosen"][0]) == pytest.approx(max(federation.method.params.penalties))
+
+
+def test_without_validation_images_the_first_candidate_learns():
+    federation = Federation(drawn(600, 2), val=rows(drawn(1, 0), slice(0)))
+    assert accuracy(federation.run(), drawn(500, 3)) > 0.7
+    assert federation.tensors["chosen"].tolist() == pytest.approx(federation.method.grid[0])
+
+
+def test_images_that_are_deleted_added_or_reordered_do_not_spoil_the_sums():
+    same, changed = (Federation(drawn(300, 2), penalties=[0.3], priors=[0]) for _ in range(2))
+    changed.run(15)
+    old, new = changed.train[0], drawn(30, 7)
+    changed.train[0] = Examples(torch.cat([new.x, old.x[5:].flip(0).half()]), torch.cat([new.y, old.y[5:].flip(0)]))
+    assert changed.update(0)["products"].any()
+    assert distance(same.run(), changed.run(5)) < 0.02
+
+
+@pytest.mark.parametrize(("name", "value"), [("gram", 1e4), ("counts", -1), ("counts", 1e4), ("products", 1e30)])
+def test_impossible_sums_are_refused(name, value):
+    federation = Federation(drawn(100, 2))
+    update = federation.update(0)
+    assert not federation.method.implausible(update, federation.tensors)
+    update[name][0] = value
+    assert federation.method.implausible(update, federation.tensors)
