@@ -1,0 +1,64 @@
+"""Measures the tables of docs/photos.md. It continues after an interruption."""
+
+import tempfile
+from collections.abc import Callable, Iterable
+from pathlib import Path
+
+import click
+
+from benchmarks import machine, saved_results
+from benchmarks.photos import experiments, page, results
+from benchmarks.photos.runner import Numbers, Runner
+from quorate.infra import logs, settings
+from quorate.schemas.errors import QuorateError
+from quorate.schemas.experiment import Experiment
+
+FOLDER = click.Path(exists=True, file_okay=False, resolve_path=True, path_type=Path)
+
+
+@click.command()
+@click.argument("sets", type=FOLDER)
+@click.option("--pacs", type=FOLDER, help="The complete PACS, for the table `paper`.")
+@click.option("--table", "wanted", multiple=True, type=click.Choice([*experiments.ON_SETS, "paper"]))
+@click.option("--out", type=FOLDER, help="A folder for the results and the page, in place of the checkout.")
+def main(sets: Path, pacs: Path | None, wanted: tuple[str, ...], out: Path | None) -> None:
+    """SETS has a folder for each data set, in a form that `quorate init` reads."""
+    folders = sorted(path for path in sets.iterdir() if path.is_dir() and not path.name.startswith((".", "_")))
+    if not folders:
+        raise click.UsageError(f"{sets} has no folders: it needs one for each data set")
+    if "paper" in wanted and not pacs:
+        raise click.UsageError("the table `paper` needs --pacs")
+    logs.set_up_library()
+    kept, written = out or page.RESULTS, out / page.PAGE.name if out else page.PAGE
+    with tempfile.TemporaryDirectory(prefix="quorate-bench-") as stores:
+        runner = Runner(Path(stores), settings.read().cache)
+        try:
+            for name in wanted or [*experiments.ON_SETS, "paper"]:
+                if name in experiments.ON_SETS:
+                    measure(experiments.ON_SETS[name](folders), runner.last_version, results.file_of(name, kept))
+                elif pacs:
+                    measure(experiments.paper(pacs), runner.best_version, results.file_of(name, kept))
+                written.write_text(page.text(kept), encoding="utf-8")
+        except QuorateError as e:
+            raise click.UsageError(str(e)) from None
+    click.echo(f"wrote {written}")
+
+
+def measure(cells: Iterable[experiments.Cell], run: Callable[[Experiment], Numbers], file: Path) -> None:
+    """Run the cells that the file lacks for this commit, and keep each result at once."""
+    begun = saved_results.begun(file, results.Table, machine.here())
+    known = {(r.row, r.column, r.seed): r for r in begun.runs}
+    wanted = {(cell.row, cell.column, cell.experiment.seed): cell.experiment for cell in cells}
+    for (row, column, seed), experiment in wanted.items():
+        if (row, column, seed) not in known:
+            numbers = {name: round(value, 5) for name, value in run(experiment).items()}
+            click.echo(f"{row}, {column}, seed {seed}: {numbers}")
+            known[row, column, seed] = results.Measured(row=row, column=column, seed=seed, numbers=numbers)
+            saved_results.keep(file, results.Table(where=begun.where, runs=tuple(known.values())))
+    saved_results.keep(
+        file, results.Table(where=begun.where, runs=tuple(known[key] for key in wanted), is_complete=True)
+    )
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,117 @@
+"""The runs of each table. Those on the sets start from the experiment that `quorate init` writes."""
+
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass
+from functools import cache
+from itertools import product
+from pathlib import Path
+from typing import Any
+
+import quorate
+from quorate.orchestrator.api.functions import read
+from quorate.orchestrator.experiment.plugin_list import FAMILIES
+from quorate.schemas.base import Choice
+from quorate.schemas.experiment import Experiment
+from quorate.workers import plugins
+
+Changes = dict[str, Any]
+
+SEEDS, CONDITION_SEEDS = 5, 3
+LAST_ONLY = {"every": 0, "alone": False, "personal": False}
+CROWD = "100 owners"
+"""The condition that takes so long that it has one seed."""
+
+BACKBONE = "google/siglip-base-patch16-224"
+DOMAINS = ("art_painting", "cartoon", "photo", "sketch")
+PAPER_ARMS: dict[str, tuple[Changes, int, int]] = {
+    "zero-shot": ({"name": "zero_shot"}, 0, 0),
+    "`fedclip`, preset `paper`": ({"name": "fedclip", "params": {"preset": "paper"}}, 200, 10),
+    "`fedclip`, preset `default`": ({"name": "fedclip"}, 20, 5),
+    "`logistic`": ({"name": "logistic"}, 20, 5),
+}
+"""The method, its versions, and how often it is evaluated."""
+
+
+@dataclass(frozen=True)
+class Cell:
+    """One run, and its place in a table."""
+
+    row: str
+    column: str
+    experiment: Experiment
+
+
+def recommended(sets: Sequence[Path]) -> Iterator[Cell]:
+    for seed, folder in product(range(SEEDS), sets):
+        yield Cell("logistic", folder.name, read(_proposed(folder), None, {"seed": seed}))
+
+
+def conditions(sets: Sequence[Path]) -> Iterator[Cell]:
+    for seed, folder in product(range(CONDITION_SEEDS), sets):
+        for name, changes in _conditions(folder).items():
+            if name != CROWD or not seed:
+                experiment = read(_proposed(folder), None, changes | {"seed": seed, "evaluate": LAST_ONLY})
+                yield Cell(name, folder.name, experiment)
+
+
+def methods(sets: Sequence[Path]) -> Iterator[Cell]:
+    """A method that needs public images gets those of the set before, so that it sees no test image."""
+    for name, (i, folder) in product(plugins.names(FAMILIES["method"]), enumerate(sets)):
+        changes: Changes = {"method": name, "evaluate": LAST_ONLY}
+        if plugins.load(FAMILIES["method"], Choice(name=name)).traits.needs_public:
+            if len(sets) == 1:
+                continue
+            changes["public"] = {"name": "folder", "params": {"root": sets[i - 1]}}
+        yield Cell(name, folder.name, read(_proposed(folder), None, changes))
+
+
+def icons(sets: Sequence[Path]) -> Iterator[Cell]:
+    for seed, example in product(range(SEEDS), ("demo", "logistic")):
+        experiment = read(example, None, {"seed": seed, "evaluate": LAST_ONLY})
+        yield Cell(experiment.method.name, "icons", experiment)
+
+
+def paper(pacs: Path) -> Iterator[Cell]:
+    for (name, (method, versions, every)), domain in product(PAPER_ARMS.items(), DOMAINS):
+        changes = {
+            "data": {"params": {"root": pacs}, "hold_out": [domain]},
+            "model": {"backbone": BACKBONE},
+            "method": method,
+            "rounds": {"versions": versions},
+            "evaluate": LAST_ONLY | {"every": every},
+        }
+        yield Cell(name, domain, read("pacs_folder", None, changes))
+
+
+ON_SETS: dict[str, Callable[[Sequence[Path]], Iterator[Cell]]] = {
+    table.__name__: table for table in (recommended, conditions, icons, methods)
+}
+
+
+@cache
+def _proposed(folder: Path) -> Changes:
+    return quorate.init(folder)
+
+
+def _conditions(folder: Path) -> dict[str, Changes]:
+    owners = _proposed(folder)["rounds"]["in_flight"]
+    classes = sorted({file.parent.name for file in folder.rglob("*") if file.is_file()})
+    uneven = {"name": "lognormal", "params": {"sigma": 0, "jitter": 0.3}}
+    return {
+        "class names without meaning": {"data": {"params": {"classes": {c: f"qx{i}" for i, c in enumerate(classes)}}}},
+        "Dirichlet(0.1), 4 owners": _simulated_owners(4, alpha=0.1),
+        CROWD: _simulated_owners(100, alpha=0.5),
+        "a quarter late": {
+            "rounds": {"quorum": max(1, 3 * owners // 4), "floor": 1, "grace_s": 0},
+            "simulate": {"latency": uneven},
+        },
+        "a quarter absent": {"rounds": {"floor": 1, "max_staleness": 0}, "simulate": {"dropout": 0.25}},
+        "secure aggregation": {"rounds": {"quorum": owners, "floor": owners}, "secure_aggregation": True},
+    }
+
+
+def _simulated_owners(count: int, alpha: float) -> Changes:
+    return {
+        "data": {"partition": {"name": "dirichlet", "params": {"clients": count, "alpha": alpha}}},
+        "rounds": {"in_flight": count, "quorum": 3 * count // 4, "floor": count // 2},
+    }

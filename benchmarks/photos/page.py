@@ -1,0 +1,152 @@
+"""Writes docs/photos.md from the measured tables."""
+
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+from statistics import fmean
+
+from benchmarks import machine, markdown
+from benchmarks.photos import experiments
+from benchmarks.photos.results import Table, newest
+
+RESULTS, PAGE = machine.ROOT / "benchmarks" / "results", machine.ROOT / "docs" / "photos.md"
+
+INTRODUCTION = f"""\
+# Accuracy on photographs
+
+`make bench-photos SETS=FOLDER` writes this page. The folder holds one data set per subfolder. Each run is the
+experiment that `quorate init` writes: `{experiments.BACKBONE}`, 20 rounds, and four simulated owners
+(Dirichlet(0.5)) unless the set has its own. Figures are the owners' mean test accuracy in percent.
+
+*Alone* and *pooled* are scikit-learn's logistic regression on the features of one owner or of all, with the run's
+split. Validation accuracy chooses its C from five values.
+"""
+
+RECOMMENDED = f"""\
+## The recommended method
+
+Means of {experiments.SEEDS} seeds. *Personal* is the joint model after each owner has adapted it (`evaluate.personal`).
+"""
+
+CONDITIONS = f"""\
+## Harder conditions
+
+The joint model of `logistic` minus pooled, in points. Means of {experiments.CONDITION_SEEDS} seeds; one seed for
+100 owners. *Late*: a round closes without its slowest quarter, or without one of two owners. *Absent*: a quarter of the
+tasks get no answer.
+"""
+
+ICONS = f"""\
+## Icons
+
+The examples `demo` (40 rounds) and `logistic` (20 rounds), with the bundled model. Means of {experiments.SEEDS} seeds.
+"""
+
+METHODS = """\
+## All methods
+
+Only the word after `method:` changes. Seed 0, without `evaluate.personal`. A method that needs public images gets those
+of another set, which is a poor choice for distillation.
+"""
+
+PAPER = """\
+## The experiment of the FedCLIP paper
+
+All 9,991 images of PACS, split as in the authors' code (`--pacs FOLDER`, seed 0). Three domains train, and the one that
+the column names is held out. Validation accuracy picks the version: every 10th of 200 for the preset `paper`, and every
+5th of 20 for the others. **The backbones differ**: the authors use OpenAI's ViT-B/32, and these runs use the stronger
+SigLIP B/16. So compare each method with the zero-shot row of its own backbone.
+"""
+
+PUBLISHED = {
+    "held_out": ("On the held-out domain", "zero-shot, ViT-B/32, published", (95.85, 97.65, 99.70, 85.47)),
+    "domains": ("Mean of all four domains", "FedCLIP, ViT-B/32, published", (95.15, 95.36, 95.46, 94.99)),
+}
+
+SOURCES = """\
+The published rows are from the READMEs of the authors' repositories, jindongwang/transferlearning and
+microsoft/PersonalizedFL. The latter does not define its figures; they fit the mean of all four domains.
+"""
+
+SETS = """\
+## The sets of the published figures
+
+They are random samples of public sets, labelled by their authors. With 120 to 280 test images, differences below 2
+points on one set and seed mean little. The defaults were chosen on the training and validation images of these sets.
+
+| set | images | classes | owners | source |
+|---|---|---|---|---|
+| brain-mri | 800 | 4 | simulated | Bhuvaji et al. It has near copies, so it only compares methods |
+| eurosat | 1,000 | 10 | simulated | Helber et al., EuroSAT |
+| pacs | 1,400 | 7 | 4 styles | Li et al., PACS |
+| solar-cells | 700 | 2 | 2 cell types | Buerhop-Lutz, Deitsch et al., ELPV |
+| steel | 600 | 6 | simulated | Song and Yan, NEU surface defects |
+| trashnet | 700 | 6 | simulated | Thung and Yang, TrashNet |
+
+Most of their cached features were computed by OpenVINO in float32, to save time. In a check they differed from torch's
+by 4e-6, which is far less than the cache's rounding to half precision.
+"""
+
+Rows = dict[str, list[float]]
+
+
+def text(folder: Path) -> str:
+    """The page, with the tables that are complete in a folder of results."""
+    return "\n".join([INTRODUCTION, *_sections(folder), SETS])
+
+
+def _sections(folder: Path) -> Iterator[str]:
+    if main := newest("recommended", folder):
+        yield from (RECOMMENDED, _table("", main, _recommended(main)), _place(main))
+    if found := newest("conditions", folder):
+        rows = {"unchanged": _gaps(main.first_seeds(experiments.CONDITION_SEEDS), "logistic")} if main else {}
+        rows |= {row: _gaps(found, row) for row in found.rows}
+        yield from (CONDITIONS, _table("", found, rows, "+z.1f"), _place(found))
+    if found := newest("methods", folder):
+        yield from (METHODS, _table("", found, _methods(found, main)), _place(found))
+    if found := newest("paper", folder):
+        yield from (PAPER, *(_paper(found, number) for number in PUBLISHED), SOURCES, _place(found))
+    if found := newest("icons", folder):
+        rows = {"zero-shot": found.means("logistic", "zero_shot")} | _methods(found, None)
+        yield from (ICONS, markdown.table(list(rows), [[f"{row[0]:.1f}" for row in rows.values()]]), _place(found))
+
+
+def _recommended(found: Table) -> Rows:
+    names = {
+        "zero_shot": "zero-shot",
+        "alone": "alone",
+        "reported_alone": "alone, as Quorate's report fits it",
+        "pooled": "pooled",
+        "joint": "**`logistic`, joint**",
+        "personal": "**`logistic`, personal**",
+    }
+    return {name: found.means("logistic", number) for number, name in names.items()}
+
+
+def _methods(found: Table, main: Table | None) -> Rows:
+    """The baselines, and then the methods from best to worst."""
+    rows = {"pooled": found.means("logistic", "pooled")}
+    if main:
+        rows["alone"] = main.first_seeds(1).means("logistic", "alone")
+    ranked = sorted(found.rows, key=lambda row: -found.means(row, "joint")[-1])
+    return rows | {f"`{row}`": found.means(row, "joint") for row in ranked}
+
+
+def _paper(found: Table, number: str) -> str:
+    title, name, published = PUBLISHED[number]
+    rows = {row: found.means(row, number) for row in found.rows}
+    return _table(title, found, rows | {name: [*published, fmean(published)]})
+
+
+def _gaps(found: Table, row: str) -> list[float]:
+    return [ours - pooled for ours, pooled in zip(found.means(row, "joint"), found.means(row, "pooled"), strict=True)]
+
+
+def _table(title: str, found: Table, rows: Rows, form: str = ".1f") -> str:
+    heads: Sequence[str] = [column.replace("|", "\\|") for column in found.columns]
+    lines = [[name, *(format(value, form) for value in values)] for name, values in rows.items()]
+    return markdown.table([title, *heads, "mean"], lines)
+
+
+def _place(found: Table) -> str:
+    where = found.where
+    return f"_{where.date}, commit {where.commit}, {where.cpu}, torch {where.versions['torch']}._\n"

@@ -1,0 +1,46 @@
+"""The measured numbers of one table."""
+
+from pathlib import Path
+from statistics import fmean
+
+from benchmarks import saved_results
+from quorate.schemas.base import Frozen
+
+
+class Measured(Frozen):
+    """Accuracies of one run, 0 to 1."""
+
+    row: str
+    column: str
+    seed: int
+    numbers: dict[str, float]
+
+
+class Table(saved_results.Kept):
+    runs: tuple[Measured, ...] = ()
+    is_complete: bool = False
+
+    @property
+    def rows(self) -> list[str]:
+        return list(dict.fromkeys(run.row for run in self.runs))
+
+    @property
+    def columns(self) -> list[str]:
+        return list(dict.fromkeys(run.column for run in self.runs))
+
+    def first_seeds(self, count: int) -> "Table":
+        return self.model_copy(update={"runs": tuple(run for run in self.runs if run.seed < count)})
+
+    def means(self, row: str, number: str) -> list[float]:
+        """In percent: the mean over the seeds for each column, and then the mean of these."""
+        cells = ([r.numbers[number] for r in self.runs if (r.row, r.column) == (row, c)] for c in self.columns)
+        found = [100 * fmean(cell) for cell in cells]
+        return [*found, fmean(found)]
+
+
+def file_of(name: str, folder: Path) -> Path:
+    return folder / f"photos_{name}.json"
+
+
+def newest(name: str, folder: Path) -> Table | None:
+    return saved_results.newest(file_of(name, folder), Table, lambda table: table.is_complete)
