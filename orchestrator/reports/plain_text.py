@@ -79,15 +79,14 @@ def print_round(round_: TimelineRound, console: Console, *, status: str = "") ->
 
 
 def print_report(report: Report, console: Console) -> None:
-    """Print the table of clients and the figures of the whole run."""
+    """Print the tables of clients and the figures of the whole run."""
+    if report.benefit:
+        console.print(_benefit_table(report.benefit))
+        console.print()
     if report.accuracy.final:
         console.print(_client_table(report))
     if report.accuracy.held_out:
         print_lines(console, "* held out: nobody trains on it")
-    if report.benefit:
-        console.print()
-        console.print(_benefit_table(report.benefit))
-        console.print()
     if report.objective in ACCURACY:
         ranking = ", ".join(f"{name} {percent(value)}" for name, value in ranking_scores(report.scores).items())
         print_lines(console, f"{ACCURACY[report.objective]}\n{ranking}".strip(), wrap=True)

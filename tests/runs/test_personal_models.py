@@ -158,4 +158,4 @@ def test_check_warns_of_a_class_that_is_tested_but_never_trained(rows):
     with Path("unlabelled.csv").open("w", newline="") as file:
         csv.writer(file).writerows([("path", "label", "client", "split"), *unlabelled])
     found = quorate.check(experiment() | {"data": {"name": "csv", "params": {"file": "unlabelled.csv"}}})
-    assert any("never trained on here: unknown" in warning for warning in found.warnings)
+    assert any("never trained on here: 'unknown'" in warning for warning in found.warnings)

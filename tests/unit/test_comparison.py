@@ -37,7 +37,8 @@ def journal(
 ) -> list[Event]:
     """A run of one version, with the accuracy of two clients; `sketch` is held out and at 0.25."""
     asked = experiment(seed=seed, **changes).model_dump(mode="json")
-    ends = [event("evaluated", 7.0, 1, "ann", accuracy=ann)] if ann is not None else []
+    zero_shot = {} if before is None else {"zero_shot": before}
+    ends = [event("evaluated", 7.0, 1, "ann", accuracy=ann, **zero_shot)] if ann is not None else []
     return [
         event("started", 1.0, 0, experiment=asked, seed=seed, virtual=True, code_version=code),
         event("described", 1.0, 0, clients={"ann": {}, "bob": {}}, held_out=["sketch"]),
@@ -45,7 +46,7 @@ def journal(
         event("accepted", 3.0, 0, "ann", task="v0-ann", bytes=300),
         event("closed", 6.0, 1, lags={}, counted=1, weights={}, without=[], updates=[]),
         *ends,
-        event("evaluated", 7.0, 1, "bob", accuracy=bob, **({} if before is None else {"zero_shot": before})),
+        event("evaluated", 7.0, 1, "bob", accuracy=bob, **zero_shot),
         event("evaluated", 7.0, 1, "sketch", accuracy=0.25),
         *([event("finished", 8.0, 1, status=status, reason="")] if status != "unfinished" else []),
     ]
