@@ -18,7 +18,7 @@ FOLDER = click.Path(exists=True, file_okay=False, resolve_path=True, path_type=P
 
 @click.command()
 @click.argument("sets", type=FOLDER)
-@click.option("--pacs", type=FOLDER, help="The complete PACS, for the table `paper`.")
+@click.option("--pacs", type=FOLDER, help="A folder with PACS, for the table `paper`.")
 @click.option("--table", "wanted", multiple=True, type=click.Choice([*experiments.ON_SETS, "paper"]))
 @click.option("--out", type=FOLDER, help="A folder for the results and the page, in place of the checkout.")
 def main(sets: Path, pacs: Path | None, wanted: tuple[str, ...], out: Path | None) -> None:

@@ -74,7 +74,7 @@ def icons(sets: Sequence[Path]) -> Iterator[Cell]:
 def paper(pacs: Path) -> Iterator[Cell]:
     for (name, (method, versions, every)), domain in product(PAPER_ARMS.items(), DOMAINS):
         changes = {
-            "data": {"params": {"root": pacs}, "hold_out": [domain]},
+            "data": {"params": {"root": pacs, "expect": None}, "hold_out": [domain]},
             "model": {"backbone": BACKBONE},
             "method": method,
             "rounds": {"versions": versions},

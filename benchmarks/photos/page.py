@@ -51,10 +51,12 @@ of another set, which is a poor choice for distillation.
 PAPER = """\
 ## The experiment of the FedCLIP paper
 
-All 9,991 images of PACS, split as in the authors' code (`--pacs FOLDER`, seed 0). Three domains train, and the one that
-the column names is held out. Validation accuracy picks the version: every 10th of 200 for the preset `paper`, and every
-5th of 20 for the others. **The backbones differ**: the authors use OpenAI's ViT-B/32, and these runs use the stronger
-SigLIP B/16. So compare each method with the zero-shot row of its own backbone.
+`python -m benchmarks.photos SETS --pacs FOLDER` adds these tables. They are for **{images:,.0f} of the 9,991 images**
+of PACS, split as in the authors' code, with seed 0. Three domains train, and the one that the column names is held out.
+Validation accuracy picks the version: among every 10th of 200 for the preset `paper`, and every 5th of 20 otherwise.
+
+The backbones differ: the authors use OpenAI's ViT-B/32, and these runs use SigLIP B/16. So compare each method with the
+zero-shot row of its own backbone.
 """
 
 PUBLISHED = {
@@ -104,7 +106,8 @@ def _sections(folder: Path) -> Iterator[str]:
     if found := newest("methods", folder):
         yield from (METHODS, _table("", found, _methods(found, main)), _place(found))
     if found := newest("paper", folder):
-        yield from (PAPER, *(_paper(found, number) for number in PUBLISHED), SOURCES, _place(found))
+        yield PAPER.format(images=sum(run.numbers["images"] for run in found.runs if run.row == found.rows[0]))
+        yield from (*(_paper(found, number) for number in PUBLISHED), SOURCES, _place(found))
     if found := newest("icons", folder):
         rows = {"zero-shot": found.means("logistic", "zero_shot")} | _methods(found, None)
         yield from (ICONS, markdown.table(list(rows), [[f"{row[0]:.1f}" for row in rows.values()]]), _place(found))

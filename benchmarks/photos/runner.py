@@ -42,9 +42,11 @@ class Runner:
     def best_version(self, experiment: Experiment) -> Numbers:
         """The accuracy on the held-out domain and the mean of all domains, at the best version by validation."""
         outcome = self._run(experiment)
-        best = Evaluations(outcome.events).at(outcome.best.version if outcome.best else outcome.report.version)
-        (held_out,) = best.held_out.values()
-        return {"held_out": held_out, "domains": fmean([held_out, *best.clients.values()]), "version": best.version}
+        evaluations = Evaluations(outcome.events)
+        best = evaluations.at(outcome.best.version if outcome.best else outcome.report.version)
+        ((domain, held_out),) = best.held_out.items()
+        found = {"held_out": held_out, "domains": fmean([held_out, *best.clients.values()])}
+        return found | {"version": best.version, "images": evaluations.examples[domain]}
 
     def _run(self, experiment: Experiment) -> Outcome:
         name = f"run-{next(self.numbers)}"

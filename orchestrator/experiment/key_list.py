@@ -34,7 +34,7 @@ An experiment is a YAML file. Only `name`, `method` and either `data` or `sites`
 ```yaml
 name: mine
 data: {name: folder, params: {root: images}, partition: {name: by_domain}}
-model: {backbone: {name: open_clip, params: {model: ViT-B-32, pretrained: laion2b_s34b_b79k}}}
+model: {backbone: google/siglip-base-patch16-224}
 method: {name: fedclip, params: {epochs: 5}}
 rounds: {versions: 10, in_flight: 3, quorum: 2, floor: 1}
 ```
