@@ -48,7 +48,7 @@ def write(classifier: Classifier, path: Path) -> float:
         raise
     except Exception as e:  # torch and onnxruntime raise dozens of kinds
         message = f"cannot export method {classifier.facts.method.name} to ONNX: {one_line(e.__cause__ or e)}"
-        raise ConfigError(message, hint="try pip install --upgrade onnxscript, or export without ONNX") from e
+        raise ConfigError(message, hint="try pip install --upgrade torch onnxscript, or export without ONNX") from e
     if not difference <= TOLERANCE:
         message = f"the ONNX model differs from torch by {difference:.2g}, and {TOLERANCE} is allowed"
         raise ConfigError(message, hint="export without ONNX")

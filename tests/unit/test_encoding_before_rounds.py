@@ -1,11 +1,18 @@
-"""When the loop stops asking a site to encode its images."""
+"""Encoding that takes longer than a round. tests/stack/test_slow_backbone.py has real workers."""
 
 from collections import Counter
+from pathlib import Path
 
+import pytest
+from rich.console import Console
+
+import quorate
 from quorate.infra.clock import VirtualClock
 from quorate.orchestrator.engine.encoding import TASKS, encode_images
+from quorate.orchestrator.monitoring.progress_display import ProgressDisplay
 from quorate.schemas.messages import Description, Manifest, Split
-from quorate.schemas.run_records import OpenTask
+from quorate.schemas.run_records import Event, OpenTask
+from tests.toys import experiment, paint
 
 
 def test_a_site_is_asked_while_it_makes_progress_that_its_images_explain() -> None:
@@ -22,3 +29,19 @@ def test_a_site_is_asked_while_it_makes_progress_that_its_images_explain() -> No
     sites = [Description.model_construct(site=site, clients={site: Split(train=20)}, held_out={}) for site in left]
     encode_images(sites, ask, VirtualClock())
     assert asked == {"working": 3, "endless": 20, "old": 1, "silent": 1}
+
+
+def test_the_display_counts_the_images_of_all_workers(capsys: pytest.CaptureFixture[str]) -> None:
+    display = ProgressDisplay(experiment(), "run", Console(), 1)
+    for task in ("v0-encode-pool-0", "v0-encode-pool-1"):
+        display.watch(Event(event="answered", at=0, wall=0, version=0, facts={"task": task, "encodes": 32}))
+    display.remind()
+    assert "the workers are encoding images: 64 so far" in capsys.readouterr().out
+
+
+def test_in_one_process_no_deadline_ends_the_encoding(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("QUORATE_CACHE", str(tmp_path / "cache"))
+    rounds = {"versions": 1, "floor": 2, "deadline_s": 0.01, "grace_s": 0}
+    slow = experiment(paint(tmp_path / "images", per_class=3), model="tests.stack.plugins:SlowBackbone", rounds=rounds)
+    assert [row["accepted"] for row in quorate.run(slow, start_s=0.01, verbose=False).clients] == [1, 1]

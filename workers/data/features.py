@@ -202,7 +202,7 @@ class Features:
     def _encode_classes(self, names: dict[str, str], prompts: Sequence[str]) -> dict[str, bytes]:
         """Features of class names by key. One call encodes all texts, because a backbone pads every call's batch."""
         rows = self.backbone.encode_texts([p.replace("{}", name) for name in names.values() for p in prompts])
-        return {key: _mean_direction(own) for key, own in zip(names, rows.split(len(prompts)), strict=True)}
+        return dict(zip(names, map(_mean_direction, torch.split(rows, len(prompts))), strict=True))
 
 
 def _mean_direction(rows: torch.Tensor) -> bytes:
