@@ -64,9 +64,9 @@ class Lineage:
             for number, path in enumerate(random.sample(files, len(files))):
                 path.rename(folder / f"{number}.png")
 
-    def begin(self, seed: int = 0, **data: Any) -> None:
+    def begin(self, seed: int = 0, folder: str = "images", **data: Any) -> None:
         self.runs += 1
-        self.data = Data(params={"root": str(self.root / "images")}, **data)
+        self.data = Data(params={"root": str(self.root / folder)}, **data)
         self.site = Site("clinic", SiteData(data=self.data, private=self.root / "private")) if self.is_site else None
         asked = experiment(self.root, seed=seed, data=self.data.model_dump())
         self.setting = Setting(experiment=asked, earlier=self.earlier)
@@ -206,3 +206,13 @@ def test_a_site_has_one_split_for_runs_of_one_name_and_never_guesses_a_lost_one(
     record.unlink()
     with pytest.raises(ConfigError, match="lacks the record"):
         lineage.parts()
+
+
+def test_scaled_copies_in_a_folder_of_another_name_keep_their_parts(tmp_path: Path) -> None:
+    lineage = Lineage(tmp_path, domains=("",))
+    lineage.begin()
+    before, small = lineage.parts(), shutil.copytree(tmp_path / "images", tmp_path / "small")
+    for path in small.rglob("*.png"):
+        Image.new("L", (1, 1), _number(path)).save(path)
+    lineage.begin(seed=1, folder="small")
+    assert lineage.parts() == before

@@ -9,7 +9,6 @@ import os
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
-from pathlib import Path
 from typing import get_args
 
 import numpy as np
@@ -97,7 +96,7 @@ def recorded_images(images: Images, record: SplitRecord) -> Images:
     known = _Uses(record)
     kept = np.flatnonzero([bool(known.of(content)) for content in images.contents])
     if not len(kept):  # the copy on this machine was saved anew
-        kept = np.flatnonzero([bool(known.of(_name(path))) for path in images.paths])
+        kept = np.flatnonzero([bool(known.of(_name(images, i))) for i in range(len(images))])
     if not len(kept):
         raise DataError("the data hold none of the images that the run began with", hint="start a new run")
     return images if len(kept) == len(images) else replace(images.take(kept), splits=images.splits)
@@ -192,9 +191,10 @@ def _keys(images: Images, index: int) -> tuple[str, str, str]:
     """The keys of an image's content, name and group."""
     content = images.contents[index]
     group = short_hash(os.fsencode(f"group {images.groups[index]}")) if images.groups else content
-    return content, _name(images.paths[index]), group
+    return content, _name(images, index), group
 
 
-def _name(path: Path) -> str:
+def _name(images: Images, index: int) -> str:
     """The key of `<domain>/<class>/<file>`, without the file's ending."""
-    return short_hash(os.fsencode("/".join((*path.parts[-3:-1], path.stem))))
+    path = images.paths[index]
+    return short_hash(os.fsencode("/".join((images.domains[index], path.parent.name, path.stem))))
