@@ -23,6 +23,9 @@ from quorate.workers.tensors import Tensors, generator
 if TYPE_CHECKING:
     from quorate.workers.setting import Setting
 
+SOLVER = "solver."
+"""How the names of those tensors of a model begin that only serve its training. `start_from` leaves them behind."""
+
 
 @dataclass(frozen=True)
 class Traits:

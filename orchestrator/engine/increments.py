@@ -43,9 +43,22 @@ def end_joint_start(state: RunState, at: float) -> None:
 def warn_of_latecomers(state: RunState, clients: Iterable[str], at: float) -> None:
     """Record a warning if some of these clients can never train."""
     if missing := sorted(filter(state.has_missed_start, clients)):
-        who = missing[0] + (f" and {len(missing) - 1} more" if missing[1:] else "")
         reason = (
-            f"{who} missed version 1, and with secure aggregation this method takes no client later (start all sites "
-            "first, and raise rounds.in_flight, rounds.deadline_s or rounds.retries)"
+            f"{_named(missing)} missed version 1, and with secure aggregation this method takes no client later "
+            "(start all sites first, and raise rounds.in_flight, rounds.deadline_s or rounds.retries)"
         )
         state.journal.record("warned", at, state.version, reason=reason)
+
+
+def warn_of_unheard(state: RunState, at: float) -> None:
+    """Record a warning if the last version lacks the images of some clients."""
+    if missing := sorted(state.roster.sites.keys() - state.private.keys()):
+        reason = (
+            f"no update of {_named(missing)} was counted, so the model has not learned from their images (raise "
+            "rounds.in_flight and rounds.quorum)"
+        )
+        state.journal.record("warned", at, state.version, reason=reason)
+
+
+def _named(clients: list[str]) -> str:
+    return clients[0] + (f" and {len(clients) - 1} more" if clients[1:] else "")

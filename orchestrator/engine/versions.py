@@ -78,6 +78,8 @@ class Versions:
         self._open_round(closed, stored, changed, at)
         if state.joint_start and state.version == 1:
             increments.end_joint_start(state, at)
+        if self.plan.method.traits.incremental and not state.joint_start and state.version == self.plan.versions:
+            increments.warn_of_unheard(state, at)
         self._expire_stale_tasks(at)
         self._keep_models(stored)
         state.commit = self.commits.write(self._snapshot(counted, closed, at))

@@ -1,12 +1,14 @@
 """Lets the keys that an experiment leaves unset follow its method and its aggregator.
 
-A key changes where `compatibility` would refuse its value. Besides, an `incremental` method asks all clients.
+A key changes where `compatibility` would refuse its value. Besides, an `incremental` method asks all clients, and
+counts their updates however slow they are.
 """
 
 from collections.abc import Callable
 from math import ceil
 from typing import Any
 
+from quorate.orchestrator.experiment.privacy_rules import MAX_IN_FLIGHT
 from quorate.schemas.base import Choice
 from quorate.schemas.experiment import Experiment, Rounds
 from quorate.schemas.staleness import Constant
@@ -16,6 +18,9 @@ from quorate.workers.orchestrator_plugins import Aggregator
 COUNTS = ("floor", "quorum", "in_flight")
 """Keys of `rounds`, of which none may be above the next."""
 
+INCREMENTAL_STALENESS = 20
+"""The default of `max_staleness` for a method to which a late update does no harm."""
+
 IsChosen = Callable[[str], bool]
 """Whether the user has chosen the value at a dotted path for these plugins."""
 
@@ -23,9 +28,10 @@ IsChosen = Callable[[str], bool]
 def fitting_rounds(experiment: Experiment, traits: Traits, aggregator: Aggregator, is_chosen: IsChosen) -> Rounds:
     """The rounds, with the staleness and the numbers of clients that method and aggregator need."""
     rounds, changes = experiment.rounds, dict[str, Any]()
-    is_counted = not rounds.model_fields_set.isdisjoint(COUNTS)
-    if traits.incremental and not is_counted and (clients := _number_of_clients(experiment)):
-        changes |= {"in_flight": clients, "quorum": ceil(0.75 * clients), "floor": ceil(clients / 2)}
+    if traits.incremental and rounds.model_fields_set.isdisjoint(COUNTS):
+        changes |= _asking_all(experiment)
+    if traits.incremental and "max_staleness" not in rounds.model_fields_set:
+        changes["max_staleness"] = INCREMENTAL_STALENESS
     if rounds.max_staleness and not (traits.discounted and aggregator.discounts) and not is_chosen("rounds.staleness"):
         changes["staleness"] = Constant(name="constant")
     too_low = [key for key in COUNTS if getattr(rounds, key) < aggregator.least]
@@ -39,6 +45,14 @@ def fitting_rounds(experiment: Experiment, traits: Traits, aggregator: Aggregato
 def fitting_codec(experiment: Experiment, traits: Traits, is_chosen: IsChosen, *, lossless: bool) -> Choice:
     """The experiment's codec, or `raw` if it would change numbers that must arrive exactly."""
     return experiment.codec if traits.lossy or lossless or is_chosen("codec") else Choice(name="raw")
+
+
+def _asking_all(experiment: Experiment) -> dict[str, int]:
+    """The counts that ask all clients. If only the data tell their number, a round waits for all until its deadline."""
+    least, clients = 3 if experiment.secure_aggregation else 1, _number_of_clients(experiment)
+    if not clients:
+        return {"in_flight": MAX_IN_FLIGHT, "quorum": MAX_IN_FLIGHT, "floor": least}
+    return {"in_flight": clients, "quorum": ceil(0.75 * clients), "floor": min(clients, max(least, ceil(clients / 2)))}
 
 
 def _number_of_clients(experiment: Experiment) -> int | None:

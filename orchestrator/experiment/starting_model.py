@@ -18,7 +18,7 @@ from quorate.schemas.messages import ALL, VISITORS
 from quorate.schemas.names import reading, unknown_names
 from quorate.schemas.splits import EarlierRun, SplitChanges, SplitRecord
 from quorate.workers.adapter_file import Adapter, by_group
-from quorate.workers.method import Method, State
+from quorate.workers.method import SOLVER, Method, State
 from quorate.workers.tensors import Tensors
 
 
@@ -90,7 +90,9 @@ def with_model(state: State, adapter: Adapter, agreed: Setting, method: Method) 
         found = {
             name: _with_new_classes(tensor, initial.get(name, tensor), adapter.facts.classes, agreed.classes or ())
             for name, tensor in _model_for(group, earlier).items()
+            if not name.startswith(SOLVER)
         }
+        found |= {name: tensor for name, tensor in initial.items() if name.startswith(SOLVER)}
         if problem := _other_form(initial, found, moments):
             names = f"method {adapter.facts.method.name}) does not fit method {agreed.experiment.method.name}"
             raise ConfigError(f"start_from: the model of run {adapter.facts.run} ({names}: {problem}")
@@ -111,7 +113,7 @@ def split_warnings(changes: SplitChanges | None, site: str | None = None) -> Ite
     elif changes.new:
         yield (
             f"start_from: the data{where} have changed (new images: {changes.new:,}); earlier images keep "
-            "their parts, but compare the accuracy with that of version 0, not with the earlier report"
+            "their parts unless both name and content are new; compare the accuracy with that of version 0"
         )
     if changes.not_tested:
         yield (
@@ -157,7 +159,11 @@ def _model_for(group: str, earlier: dict[str, Tensors]) -> Tensors:
 def _with_new_classes(
     tensor: torch.Tensor, initial: torch.Tensor, earlier: Sequence[str], classes: Sequence[str]
 ) -> torch.Tensor:
-    """The tensor with the initial values for new classes, if it has an axis of classes. Others keep theirs by name."""
+    """The tensor with the initial values for new classes, if it has an axis of classes. Others keep theirs by name.
+
+    New rows also get the mean change of the others. Training may move all logits together, and a new class would
+    otherwise win always or never.
+    """
     if tensor.shape == initial.shape or tensor.dim() != initial.dim():
         return tensor
     index = {reading(name): i for i, name in enumerate(classes)}
@@ -167,7 +173,9 @@ def _with_new_classes(
         if old != new and (old - len(earlier), new - len(classes)) not in ((0, 0), (1, 1)):
             return tensor
         axes.append(torch.arange(old) if old == new else torch.tensor(places[:old]))
-    return initial.index_put(torch.meshgrid(*axes, indexing="ij"), tensor)
+    known = torch.meshgrid(*axes, indexing="ij")
+    shift = (tensor - initial[known]).mean(dim=0) if tensor.shape[1:] == initial.shape[1:] else 0.0
+    return (initial + shift).index_put(known, tensor)
 
 
 def _other_form(initial: Tensors, found: Tensors, moments: tuple[str, ...]) -> str:

@@ -102,19 +102,19 @@ def test_owners_that_are_away_in_turn_lead_to_the_same_head():
 def test_validation_keeps_class_texts_that_are_right_and_drops_others(texts, prior):
     federation = Federation(drawn(24, 2), texts=texts, priors=[1 - prior, prior])
     federation.run()
-    assert federation.tensors["chosen"][1] == prior
+    assert federation.tensors["solver.chosen"][1] == prior
 
 
 def test_validation_chooses_a_strong_penalty_for_random_labels():
     federation = Federation(replace(drawn(200, 2), y=drawn(200, 5).y))
     federation.run()
-    assert float(federation.tensors["chosen"][0]) == pytest.approx(max(federation.method.params.penalties))
+    assert float(federation.tensors["solver.chosen"][0]) == pytest.approx(max(federation.method.params.penalties))
 
 
 def test_without_validation_images_the_first_candidate_learns():
     federation = Federation(drawn(600, 2), val=rows(drawn(1, 0), slice(0)))
     assert accuracy(federation.run(), drawn(500, 3)) > 0.7
-    assert federation.tensors["chosen"].tolist() == pytest.approx(federation.method.grid[0])
+    assert federation.tensors["solver.chosen"].tolist() == pytest.approx(federation.method.grid[0])
 
 
 def test_images_that_are_deleted_added_or_reordered_do_not_spoil_the_sums():

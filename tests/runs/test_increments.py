@@ -7,6 +7,7 @@ import pytest
 import torch
 
 from quorate.infra.blobs import FileBlobs
+from quorate.orchestrator.api.functions import read
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.storage.commits import Commits
 from quorate.schemas.errors import ConfigError
@@ -49,6 +50,31 @@ def test_late_answers_count_and_a_change_that_is_sent_twice_counts_once(images, 
     assert_sums_match_clients(tmp_path)
 
 
+def from_a_file(images, clients_per_domain, **changes):
+    partition = {"name": "by_domain", "params": {"clients_per_domain": clients_per_domain}}
+    data = {"params": {"root": images}, "partition": partition}
+    return read({"data": data, "model": "tests.toys:ToyBackbone", "method": "logistic", **changes}, None, {})
+
+
+@pytest.mark.parametrize("clients_per_domain", [1, 4])
+def test_by_default_all_clients_are_asked(images, tmp_path, clients_per_domain):
+    run(from_a_file(images, clients_per_domain, rounds={"versions": 1}), tmp_path)
+    assert_sums_match_clients(tmp_path, clients=3 * clients_per_domain)
+
+
+def test_by_default_a_much_slower_client_counts(images, tmp_path):
+    (tmp_path / "seconds.yaml").write_text("{flat: [1], noisy: [1], striped: [15]}")
+    latency = {"name": "trace", "params": {"file": tmp_path / "seconds.yaml"}}
+    rounds = {"versions": 8, "in_flight": 3, "quorum": 2, "floor": 1}
+    run(from_a_file(images, 1, rounds=rounds, simulate={"latency": latency}), tmp_path)
+    assert_sums_match_clients(tmp_path, clients=3)
+
+
+def test_a_run_warns_of_clients_that_it_has_not_learned_from(images, tmp_path):
+    outcome = run(logistic(images, {"versions": 1, "in_flight": 2, "quorum": 2, "floor": 2}), tmp_path)
+    assert any("and 1 more was counted" in warning for warning in outcome.report.warnings)
+
+
 def test_only_the_first_update_carries_the_moments(images, tmp_path):
     sizes = {e.version: e.facts["bytes"] for e in events(run(logistic(images, {}), tmp_path).events, "accepted")}
     assert sizes[0] - sizes[1] >= 4 * 17 * 18 // 2
@@ -57,7 +83,7 @@ def test_only_the_first_update_carries_the_moments(images, tmp_path):
 def test_masks_do_not_change_the_candidates(images, tmp_path):
     plain, masked = (run(logistic(images, {}, secure_aggregation=m), tmp_path / str(m)) for m in (False, True))
     torch.testing.assert_close(
-        masked.tensors["all"]["candidates"], plain.tensors["all"]["candidates"], atol=0.01, rtol=0
+        masked.tensors["all"]["solver.candidates"], plain.tensors["all"]["solver.candidates"], atol=0.01, rtol=0
     )
 
 

@@ -119,7 +119,7 @@ def test_owners_with_fewer_classes_go_on_with_those_of_the_model(folder: Path) -
     assert any("new images: 30" in w for w in more.details.warnings)
 
 
-def test_a_linear_head_keeps_its_rows_by_name_and_a_new_class_starts_as_in_a_first_run(folder: Path) -> None:
+def test_a_linear_head_keeps_its_rows_by_name_and_a_new_class_starts_level_with_them(folder: Path) -> None:
     def head(**changes: Any) -> torch.Tensor:
         return starting_model.read(quorate.run(asked(method="fedavg"), verbose=False, **changes).adapter_file).tensors[
             "weight"
@@ -127,7 +127,17 @@ def test_a_linear_head_keeps_its_rows_by_name_and_a_new_class_starts_as_in_a_fir
 
     wider = {"model": {"backbone": TOY, "classes": ["green", "red", "amber", "blue"]}, "rounds": {"versions": 0}}
     trained, fresh, grown = head(name="linear"), head(**wider), head(start_from="linear", **wider)
-    assert torch.equal(grown, torch.stack([trained[2], fresh[1], trained[0], trained[1]]))
+    assert torch.equal(grown[[2, 3, 0]], trained)
+    torch.testing.assert_close(grown[1] - trained.mean(dim=0), fresh[1] - fresh[[2, 3, 0]].mean(dim=0))
+
+
+def test_a_logistic_head_goes_on_with_other_candidates_and_a_new_class(folder: Path) -> None:
+    first = quorate.run(asked(method="logistic"), name="solved", verbose=False)
+    wider = {"model": {"backbone": TOY, "classes": ["amber", "blue", "green", "red"]}, "rounds": {"versions": 0}}
+    narrow = {"name": "logistic", "params": {"penalties": [0.03]}}
+    second = quorate.run(asked(method=narrow), start_from="solved", verbose=False, **wider)
+    before, after = (starting_model.read(result.adapter_file).tensors["weight"] for result in (first, second))
+    assert torch.equal(after[:3], before)
 
 
 @pytest.mark.parametrize(

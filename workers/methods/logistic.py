@@ -52,7 +52,7 @@ log = structlog.get_logger()
 
 
 class HeadWithCandidates(LinearHead):
-    """The chosen head, beside what clients need to go on.
+    """The chosen head, and under `solver` what only training needs.
 
     candidates: (K, C, D + 1), heads with the bias last, in units of the logits. chosen: the penalty and the prior of
     the head. class_weights: (K,), of an image in the loss. logit_scale: the backbone's, for the server.
@@ -60,10 +60,11 @@ class HeadWithCandidates(LinearHead):
 
     def __init__(self, texts: torch.Tensor, scale: float, count: int) -> None:
         super().__init__(texts, scale)
-        self.register_buffer("candidates", torch.zeros(len(texts), count, texts.shape[1] + 1))
-        self.register_buffer("chosen", torch.zeros(2))
-        self.register_buffer("class_weights", torch.ones(len(texts)))
-        self.register_buffer("logit_scale", torch.tensor([scale]))
+        self.solver = nn.Module()
+        self.solver.register_buffer("candidates", torch.zeros(len(texts), count, texts.shape[1] + 1))
+        self.solver.register_buffer("chosen", torch.zeros(2))
+        self.solver.register_buffer("class_weights", torch.ones(len(texts)))
+        self.solver.register_buffer("logit_scale", torch.tensor([scale]))
 
 
 class Logistic(Method):
@@ -129,14 +130,14 @@ class Logistic(Method):
 
     def form(self, model: Tensors) -> Tensors:
         """The four sums."""
-        classes, count, length = model["candidates"].shape
+        classes, count, length = model["solver.candidates"].shape
         triangle = length * (length + 1) // 2
         shapes = {GRAM: (triangle,), COUNTS: (classes,), PRODUCTS: (classes, count, length), SCORES: (count,)}
         return {name: torch.empty(shape, device="meta") for name, shape in shapes.items()}
 
     def train(self, client: Client) -> Update:
         """Move the targets one step, score the candidates, and send how the client's sums have changed."""
-        heads, weights = self._candidates(client), client.incoming["class_weights"]
+        heads, weights = self._candidates(client), client.incoming["solver.class_weights"]
         kept = client.private or _empty_state(client.train, heads)
         places, examples = _recognised(kept[MARKS], client.train)
         rows, before = _rows(examples), kept[TARGETS][places]
@@ -169,20 +170,20 @@ class Logistic(Method):
         model = state.tensors[ALL]
         sums = added(state.server or {START: _head(model).double()}, folded[ALL])
         candidates, best = self._fit(sums).float(), int(sums[SCORES].argmin())
-        head = candidates[:, best] / model["logit_scale"]
+        head = candidates[:, best] / model["solver.logit_scale"]
         fitted = {
             "weight": head[:, :-1].contiguous(),
             "bias": head[:, -1].contiguous(),
-            "candidates": candidates,
-            "chosen": torch.tensor(self.grid[best]),
-            "class_weights": _balanced(sums[COUNTS]) if self.params.class_weight else torch.ones(len(head)),
+            "solver.candidates": candidates,
+            "solver.chosen": torch.tensor(self.grid[best]),
+            "solver.class_weights": _balanced(sums[COUNTS]) if self.params.class_weight else torch.ones(len(head)),
         }
         return replace(state, tensors={ALL: model | fitted}, server=sums)
 
     def _candidates(self, client: Client) -> torch.Tensor:
         """The incoming heads (K, C, D + 1). At version 0 each is its prior."""
         if client.base:
-            return client.incoming["candidates"]
+            return client.incoming["solver.candidates"]
         return torch.stack([prior * _head(client.incoming) for _, prior in self.grid], dim=1)
 
     def _step(
@@ -237,7 +238,7 @@ def _rho(penalty: float) -> float:
 
 def _head(model: Tensors) -> torch.Tensor:
     """The chosen head (K, D + 1) in units of the logits."""
-    return model["logit_scale"] * torch.cat([model["weight"], model["bias"][:, None]], dim=1)
+    return model["solver.logit_scale"] * torch.cat([model["weight"], model["bias"][:, None]], dim=1)
 
 
 def _rows(examples: Examples) -> torch.Tensor:
