@@ -19,6 +19,9 @@ CANDIDATES = (*product(PENALTIES, (1.0, 0.0)), (100.0, 1.0))
 """The L2 penalty, relative to the variance of the features, and the weight of the zero-shot head that it pulls to.
 An owner without validation images takes the first. The last is next to zero-shot itself."""
 
+NEGLIGIBLE = 0.02
+"""A candidate with a smaller share is not fitted again."""
+
 BIAS_INPUT = 1.0
 """The constant feature whose weight is the bias. Its penalty keeps the scores of absent classes finite."""
 
@@ -56,20 +59,30 @@ class OwnModel:
 def fit_alone(
     train: Examples, val: Examples, zero_shot: torch.Tensor, *, balanced: bool = False, until: float = math.inf
 ) -> OwnModel:
-    """Choose the candidate with the best Brier score on the validation images, and fit it again with them.
+    """Weigh the candidates on the validation images, fit them again with these images, and average them.
 
     zero_shot: the weight (K, D) of the zero-shot head. balanced: all classes count the same.
     Raises OutOfTime when `time.monotonic` passes `until`.
     """
-    candidates, validation = torch.tensor(CANDIDATES), torch.zeros(0, len(zero_shot))
-    best = 0
-    if len(val):
-        scores = _fit(train, zero_shot, candidates, balanced, until)(val.x)
-        best = int(brier(scores, val.y, balanced).argmin())
-        validation = scores[best]
+    candidates = torch.tensor(CANDIDATES)
+    scores = (
+        _fit(train, zero_shot, candidates, balanced, until)(val.x) if len(val) else torch.zeros(1, 0, len(zero_shot))
+    )
+    shares = merit(brier(scores, val.y, balanced))
+    kept = (shares > NEGLIGIBLE).nonzero()[:, 0]
+    shares = shares[kept] / shares[kept].sum()
     both = Examples(torch.cat([train.x, val.x]), torch.cat([train.y, val.y]))
-    heads = _fit(both, zero_shot, candidates[best : best + 1], balanced, until)
-    return OwnModel(Head(heads.weight[0], heads.bias[0]), validation)
+    heads = _fit(both, zero_shot, candidates[kept], balanced, until)
+    weight, bias, validation = (torch.tensordot(shares, t, dims=1) for t in (heads.weight, heads.bias, scores[kept]))
+    return OwnModel(Head(weight, bias), validation)
+
+
+def merit(losses: torch.Tensor) -> torch.Tensor:
+    """The share of each candidate in an average, from its summed Brier score.
+
+    With many validation images the best one gets nearly all. With few it is mostly the luckiest, and others count too.
+    """
+    return (-losses).softmax(dim=0)
 
 
 def brier(scores: torch.Tensor, y: torch.Tensor, balanced: bool) -> torch.Tensor:

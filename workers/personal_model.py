@@ -6,14 +6,11 @@ It works with the logits of any method. The blend is itself a factor for these l
 import torch
 from torch import nn
 
-from quorate.workers.own_model import Head, OwnModel, brier, indicators
+from quorate.workers.own_model import Head, OwnModel, brier, indicators, merit
 from quorate.workers.tensors import Tensors
 
 JOINT, OWN, MIX = (0.0, 0.25, 0.5, 1.0, 1.5), (0.0, 0.25, 0.5, 1.0), (0.0, 0.5, 1.0)
 """The weights that are tried for the scores of the two models, and for the log-frequencies of the classes."""
-
-SHARPNESS = 1.0
-"""A blend counts with exp(-SHARPNESS * its summed Brier score)."""
 
 
 class PersonalModel(nn.Module):
@@ -41,8 +38,7 @@ class PersonalModel(nn.Module):
 def adapt(joint: torch.Tensor, own: OwnModel | None, train: torch.Tensor, val: torch.Tensor, balanced: bool) -> Tensors:
     """The tensors of a PersonalModel.
 
-    All blends are averaged, weighted by how well they do on the validation images: among few images, the single best
-    one is mostly luck. Training images cannot judge, because both models have seen them.
+    All blends are averaged by their merit on the validation images. Both models have seen the training images.
 
     joint: its scores (N, K) for the validation images. own: None if the joint model does not take features.
     train, val: the labels. balanced: all classes count the same, so the mix of classes is taken out, not put in.
@@ -52,7 +48,7 @@ def adapt(joint: torch.Tensor, own: OwnModel | None, train: torch.Tensor, val: t
     parts = torch.stack([joint, own.validation if own else joint, mix.expand_as(joint)], dim=2)
     blends = torch.cartesian_prod(*map(torch.tensor, (JOINT, OWN if own else (0.0,), MIX)))
     losses = torch.stack([brier(parts @ blend, val, balanced) for blend in blends])
-    factor, of_own, of_mix = (-SHARPNESS * losses).softmax(dim=0) @ blends
+    factor, of_own, of_mix = merit(losses) @ blends
     head = {"bias": of_mix * sign * _log_frequencies(torch.cat([train, val]), classes)}
     if own:
         head = {"bias": head["bias"] + of_own * own.head.bias, "weight": of_own * own.head.weight}
