@@ -17,7 +17,7 @@ from torch.nn.utils.rnn import pad_sequence
 
 from quorate.workers.method import Examples
 from quorate.workers.tensors import Tensors, keep_freed_memory
-from quorate.workers.training import PADDING, BatchLoss, Penalty, Recipe, batches, one_thread
+from quorate.workers.training import PADDING, BatchLoss, Penalty, Recipe, epoch, kept_share, loss_by, one_thread
 
 
 @dataclass(frozen=True)
@@ -41,24 +41,27 @@ def fit_many(
     cannot handle.
     """
     keep_freed_memory()
-    batch_loss, count = BatchLoss(module, recipe, penalty), len(parts)
+    batch_loss, count = loss_by(module, recipe, penalty), len(parts)
     if batch_loss.loss_of is functional.cross_entropy:
         batch_loss.loss_of = cross_entropy
     schedules = [  # the batches of each client, over all epochs
-        [batch for _ in range(recipe.epochs) for batch in batches(len(part), recipe, generator)]
+        [batch for _ in range(recipe.epochs) for batch in epoch(part, recipe, generator)]
         for part, generator in zip(parts, generators, strict=True)
     ]
     order = sorted(range(count), key=lambda i: -len(schedules[i]))  # clients that still train are at the front
     start = {name: p.detach() for name, p in batch_loss.named_parameters() if p.requires_grad}
     device = next((p.device for p in start.values()), parts[0].x.device)
-    steps = _steps([parts[i] for i in order], [schedules[i] for i in order], device)
     stacked = {name: p.expand(count, *p.shape).clone().requires_grad_() for name, p in start.items()}
     with one_thread():
+        prepared = [batch_loss.prepared(parts[i].to(device)) for i in order]
+        steps = _steps(prepared, [schedules[i] for i in order], device)
         losses = _train(batch_loss, stacked, steps, recipe)
         changed = {name: (p.detach() - start[name]).cpu() for name, p in stacked.items()}  # copied together
     names, fitted = _names(batch_loss), dict[int, Fitted]()
     for row, i in enumerate(order):
         own, end = {name: changed[of][row] for name, of in names.items()}, len(schedules[i])
+        if (share := kept_share(recipe, parts[i])) < 1:
+            own = {name: share * change for name, change in own.items()}
         last_epoch = losses[end - end // recipe.epochs : end]
         fitted[i] = Fitted(own, sum(loss[row] for loss in last_epoch) / len(last_epoch) if last_epoch else math.nan)
     return [fitted[i] for i in range(count)]

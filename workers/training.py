@@ -9,7 +9,7 @@ import copy
 import math
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
-from typing import Annotated, Literal
+from typing import Annotated, Literal, cast
 
 import torch
 from pydantic import Field, NonNegativeFloat, PositiveFloat, PositiveInt
@@ -17,11 +17,13 @@ from torch import nn
 from torch.nn import functional
 
 from quorate.schemas.base import Frozen
-from quorate.workers import objectives
+from quorate.schemas.experiment import Experiment
+from quorate.workers import conditioning, objectives
 from quorate.workers.data.lazy_images import in_batches
 from quorate.workers.device import within_memory
 from quorate.workers.method import Client, Examples, Update
 from quorate.workers.optimiser import Adam, Sgd
+from quorate.workers.rare_classes import balanced_weights
 from quorate.workers.tensors import Tensors, keep_freed_memory
 
 Decay = Annotated[float, Field(ge=0, lt=1)]
@@ -33,7 +35,27 @@ PADDING = -100
 """The label of padding rows, which is torch's default `ignore_index`."""
 
 
-class Recipe(Frozen):
+class AutoSteps(Frozen):
+    """Parameters of a method that can choose its steps itself.
+
+    auto_steps: let the steps follow the backbone and each client's images. Null does, unless the experiment names a
+    learning rate or an optimiser, or has `defaults: 0.3`.
+    """
+
+    auto_steps: bool | None = None
+
+    def is_automatic(self, experiment: Experiment) -> bool:
+        """The value of `auto_steps` that is in force."""
+        if self.auto_steps is not None:
+            return self.auto_steps
+        return experiment.defaults != "0.3" and not self.names_steps()
+
+    def names_steps(self) -> bool:
+        """Whether the experiment says how long the steps are."""
+        return not self.model_fields_set.isdisjoint({"optimiser", "lr"})
+
+
+class Recipe(AutoSteps):
     """How a client trains.
 
     optimiser: `adamw`, `adam` with L2 weight decay in the gradient, or `sgd`, which ignores betas and eps. Its state is
@@ -41,7 +63,7 @@ class Recipe(Frozen):
     loss: `contrastive` is CLIP's loss over the pairs of image and prompt in a batch. batch: images per step.
     epochs: passes over the client's images in each task. smallest: batches with fewer images are skipped.
     weight: a client's share in the mean, either its number of training images (`images`) or the same for all
-    (`uniform`).
+    (`uniform`). class_weight: with `balanced`, a client draws the images of each of its classes equally often.
     """
 
     optimiser: Literal["sgd", "adam", "adamw"] = "adamw"
@@ -54,6 +76,11 @@ class Recipe(Frozen):
     epochs: PositiveInt = 1
     smallest: PositiveInt = 1
     weight: Literal["images", "uniform"] = "images"
+    class_weight: Literal["none", "balanced"] = "none"
+
+    def conditioned(self, **changes: object) -> "Conditioned":
+        """The recipe with these changes, for a cautious client."""
+        return Conditioned.model_validate({name: getattr(self, name) for name in Recipe.model_fields} | changes)
 
     def optimise(self, parameters: Iterable[torch.Tensor]) -> Sgd:
         """A new optimiser for these parameters."""
@@ -63,6 +90,10 @@ class Recipe(Frozen):
             parameters, lr=self.lr, betas=self.betas, eps=self.eps, weight_decay=self.weight_decay,
             coupled=self.optimiser == "adam",
         )  # fmt: skip
+
+
+class Conditioned(Recipe):
+    """The recipe of a cautious client, whose SGD on a linear model is whitened (see `workers.conditioning`)."""
 
 
 def contrastive(logits: torch.Tensor, labels: torch.Tensor) -> torch.Tensor:
@@ -99,7 +130,7 @@ class BatchLoss(nn.Module):
 
     def forward(self, x: torch.Tensor, y: torch.Tensor) -> torch.Tensor:
         """x: (B, D), y: (B,) -> scalar."""
-        loss = self._loss(self.module(x), y)
+        loss = self._loss(self._logits(x), y)
         return loss if self.penalty is None else loss + self.penalty(self.module)
 
     def backward(self, x: torch.Tensor, y: torch.Tensor) -> torch.Tensor:
@@ -112,6 +143,14 @@ class BatchLoss(nn.Module):
                     raise
             self.passes *= 2
             self.zero_grad()
+
+    def prepared(self, examples: Examples) -> Examples:
+        """All examples of one client, in the form that this loss takes."""
+        return examples
+
+    def _logits(self, x: torch.Tensor) -> torch.Tensor:
+        logits: torch.Tensor = self.module(x)
+        return logits
 
     def _loss(self, logits: torch.Tensor, y: torch.Tensor) -> torch.Tensor:
         """Several labels and captions have a loss of their own."""
@@ -126,11 +165,11 @@ class BatchLoss(nn.Module):
         """Compute all logits without gradients, then the loss and its gradient for them, and pass that on in parts."""
         parts = x.chunk(self.passes)
         with torch.no_grad():
-            logits = torch.cat([self.module(part) for part in parts])
+            logits = torch.cat([self._logits(part) for part in parts])
         loss = self._loss(logits.requires_grad_(), y)
         (gradient,) = torch.autograd.grad(loss, logits)
         for part, own in zip(parts, gradient.chunk(self.passes), strict=True):
-            total = (self.module(part) * own).sum()
+            total = (self._logits(part) * own).sum()
             if self.penalty is not None:  # it may be a mean over the images of the last pass
                 penalty = self.penalty(self.module) * len(part) / len(x)
                 total, loss = total + penalty, loss + penalty.detach()
@@ -147,6 +186,54 @@ class TargetLoss(BatchLoss):
 
     def _loss(self, logits: torch.Tensor, y: torch.Tensor) -> torch.Tensor:
         return self.loss_of(logits, y)
+
+
+class ConditionedLoss(BatchLoss):
+    """The loss by a conditioned recipe. It takes the examples of `prepared`, which hold all that differs by client."""
+
+    def __init__(self, module: nn.Module, recipe: Recipe, penalty: Penalty | None) -> None:
+        super().__init__(module, recipe, penalty)
+        self.batch, self.widths = recipe.batch, list[int]()
+        self.whitens = recipe.optimiser == "sgd" and isinstance(module, conditioning.LinearModel)
+
+    @torch.no_grad()
+    def prepared(self, examples: Examples) -> Examples:
+        """The examples, with the offsets of the classes and the whitened row after each feature."""
+        x, y = examples.x, examples.y
+        offsets = conditioning.class_offsets(y, self.module(x[:1]).shape[1]).expand(len(y), -1)
+        parts = [x, offsets]
+        if self.whitens:
+            rows = conditioning.whitened(cast(conditioning.LinearModel, self.module).rows(x), self.batch)
+            parts += [rows[:, :-1], rows[:, -1:]]
+        self.widths = [part.shape[1] for part in parts]
+        return Examples(torch.cat(parts, dim=1), y)
+
+    def _logits(self, x: torch.Tensor) -> torch.Tensor:
+        features, offsets, *whitened = torch.split(x, self.widths, dim=1)
+        logits: torch.Tensor = self.module(features) + offsets
+        if not whitened:
+            return logits
+        steered = cast(conditioning.LinearModel, self.module).of_rows(*whitened)
+        return logits.detach() + (steered - steered.detach())  # the model's value with the whitened gradient
+
+
+def loss_by(module: nn.Module, recipe: Recipe, penalty: Penalty | None) -> BatchLoss:
+    """The kind of loss that the recipe asks for."""
+    return (ConditionedLoss if isinstance(recipe, Conditioned) else BatchLoss)(module, recipe, penalty)
+
+
+def kept_share(recipe: Recipe, examples: Examples) -> float:
+    """The share of its change that a client with these examples keeps."""
+    return conditioning.caution(examples.y) if isinstance(recipe, Conditioned) else 1.0
+
+
+@contextmanager
+def shortened(module: nn.Module, share: float) -> Iterator[None]:
+    """Keep only this share of what the block changes in the module's parameters."""
+    before = [(p, p.detach().clone()) for p in module.parameters()] if share < 1 else []
+    yield
+    for parameter, start in before:
+        parameter.detach().lerp_(start, 1 - share)
 
 
 def local_update(client: Client, module: nn.Module, recipe: Recipe, penalty: Penalty | None = None) -> Update:
@@ -181,19 +268,31 @@ def fit(
     optimiser: of the module's parameters; None takes a new one of the recipe.
     """
     keep_freed_memory()
-    optimiser, batch_loss = optimiser or recipe.optimise(module.parameters()), BatchLoss(module, recipe, penalty)
+    optimiser, batch_loss = optimiser or recipe.optimise(module.parameters()), loss_by(module, recipe, penalty)
     losses: list[torch.Tensor] = []
     module.train()
-    with one_thread():
+    with one_thread(), shortened(module, kept_share(recipe, examples)):
+        examples = batch_loss.prepared(examples)
         for _ in range(recipe.epochs):
             losses = []
-            for chosen in batches(len(examples), recipe, generator):
+            for chosen in epoch(examples, recipe, generator):
                 optimiser.zero_grad()
                 losses.append(batch_loss.backward(examples.x[chosen], examples.y[chosen]))
                 optimiser.step()
     module.eval()
     values = [float(loss) for loss in losses]  # only now: reading one would wait until a GPU has finished the step
     return sum(values) / len(values) if values else math.nan
+
+
+def epoch(examples: Examples, recipe: Recipe, generator: torch.Generator) -> list[torch.Tensor]:
+    """The indices of each batch of one epoch over these examples."""
+    found = list(batches(len(examples), recipe, generator))
+    if found and isinstance(recipe, Conditioned):  # a small last batch would give its images the longest steps
+        found = list(torch.cat(found).tensor_split(len(found)))
+    if found and recipe.class_weight == "balanced":
+        drawn = torch.multinomial(balanced_weights(examples.y), len(examples), replacement=True, generator=generator)
+        found = [drawn[batch] for batch in found]
+    return found
 
 
 def batches(count: int, recipe: Recipe, generator: torch.Generator) -> Iterator[torch.Tensor]:

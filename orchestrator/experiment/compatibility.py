@@ -27,6 +27,8 @@ def _objective(plan: Plan) -> Iterator[str]:
         yield f"method {name} cannot learn from {IN_WORDS[e.objective]}; use another one, such as fedavg or fedclip"
     if e.objective == "captions" and plan.method.learns_words:
         yield f"method {name} learns a prompt for class names, but captions have none; use fedavg with another adapter"
+    if e.objective == "captions" and e.method.params.get("class_weight") == "balanced":
+        yield "a run on captions has no classes; leave out method.params.class_weight"
     if e.objective == "captions" and e.model.classes and not e.start_from:
         yield "a run on captions has no classes; leave out model.classes"
     if (e.objective, e.method.params.get("loss")) in (("multi_label", "contrastive"), ("captions", "cross_entropy")):

@@ -9,29 +9,39 @@ from quorate.orchestrator.experiment.loader import with_params
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.experiment.plugin_list import FAMILIES
 from quorate.schemas.base import Choice
+from quorate.schemas.experiment import Experiment
 from quorate.schemas.input_parsing import parse_input
 from quorate.workers import plugins
+from quorate.workers.training import AutoSteps
 
 
 def with_defaults(plan: Plan) -> dict[str, Any]:
     """The experiment as a document that has every key and every parameter with the value in force."""
-    document: dict[str, Any] = _plain(with_params(plan.experiment, lambda plugin, choice, _: _params(plugin, choice)))
+    experiment = plan.experiment
+    spelled_out = with_params(experiment, lambda plugin, choice, _: _params(plugin, choice, experiment))
+    document: dict[str, Any] = _plain(spelled_out, experiment)
     params, recipe = document["method"]["params"], getattr(plan.method, "recipe", None)
-    params |= {name: _plain(getattr(recipe, name, None)) for name in params if params[name] is None}  # from a preset
+    # from a preset
+    params |= {name: _plain(getattr(recipe, name, None), experiment) for name in params if params[name] is None}
     return document
 
 
-def _params(plugin: type[Any], choice: Choice) -> dict[str, Any]:
-    params: dict[str, Any] = _plain(parse_input(plugin.Params, choice.params, lambda _: None))
+def _params(plugin: type[Any], choice: Choice, experiment: Experiment) -> dict[str, Any]:
+    params: dict[str, Any] = _plain(parse_input(plugin.Params, choice.params, lambda _: None), experiment)
     return params
 
 
-def _plain(value: Any, key: str = "") -> Any:
+def _plain(value: Any, experiment: Experiment, key: str = "") -> Any:
     """A value for YAML. Unlike `model_dump`, it keeps the fields that stored files omit while they are the default."""
     if isinstance(value, Choice) and key == "adapter" and value.name in plugins.names(FAMILIES[key]):
-        return {"name": value.name, "params": _params(plugins.plugin_class(FAMILIES[key], value.name), value)}
+        return {
+            "name": value.name,
+            "params": _params(plugins.plugin_class(FAMILIES[key], value.name), value, experiment),
+        }
+    if isinstance(value, AutoSteps):
+        value = dict(value) | {"auto_steps": value.is_automatic(experiment)}
     if isinstance(value, BaseModel | dict):
-        return {name: _plain(inner, name) for name, inner in dict(value).items()}
+        return {name: _plain(inner, experiment, name) for name, inner in dict(value).items()}
     if isinstance(value, list | tuple):
-        return [_plain(inner) for inner in value]
+        return [_plain(inner, experiment) for inner in value]
     return to_jsonable_python(value, fallback=str)

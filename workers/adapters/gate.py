@@ -7,6 +7,10 @@ from quorate.schemas.base import Frozen
 from quorate.workers.layers import random_linear
 from quorate.workers.readout import Cosine
 from quorate.workers.setting import Setting
+from quorate.workers.training import Recipe
+
+WIDTH = 256
+"""The length of features up to which a gate takes the whole learning rate."""
 
 
 class AttentionGate(nn.Module):
@@ -32,6 +36,15 @@ class AttentionGate(nn.Module):
         return logits
 
 
+def for_width(recipe: Recipe, setting: Setting) -> Recipe:
+    """The recipe with a lower learning rate for longer features.
+
+    Adam moves every weight by about the learning rate, so the outputs of a wider layer move further. The features'
+    common mean then saturates tanh, and all images get the same gate.
+    """
+    return recipe.model_copy(update={"lr": recipe.lr * min(1, WIDTH / setting.dim) ** 1.5})
+
+
 class Gate:
     """A positive gate on the feature: two D x D layers and a softmax weight its numbers. Nearly zero-shot at first."""
 
@@ -48,3 +61,7 @@ class Gate:
     def build(self, setting: Setting, generator: torch.Generator) -> nn.Module:
         """The model, with 2 (D^2 + D) parameters."""
         return AttentionGate(setting.texts, setting.scale, generator)
+
+    def recipe(self, asked: Recipe, setting: Setting) -> Recipe:
+        """With `auto_steps`, the learning rate follows the length of the features."""
+        return for_width(asked, setting) if asked.is_automatic(setting.experiment) else asked

@@ -5,12 +5,9 @@ from torch import nn
 from torch.nn import functional
 
 from quorate.schemas.base import Frozen
+from quorate.workers.conditioning import STEP
 from quorate.workers.setting import Setting
 from quorate.workers.training import Recipe
-
-STEP = 2.0
-"""The learning rate of SGD in units of the logits. From 1 to 8 the validation accuracy hardly differed on icons and on
-drawn images."""
 
 
 class LinearHead(nn.Module):
@@ -26,14 +23,29 @@ class LinearHead(nn.Module):
         """Features (B, D) -> logits (B, K)."""
         return self.scale * functional.linear(functional.normalize(x, dim=1), self.weight, self.bias)
 
+    def rows(self, x: torch.Tensor) -> torch.Tensor:
+        """The features with length 1."""
+        return functional.normalize(x, dim=1)
+
+    def of_rows(self, rows: torch.Tensor, ones: torch.Tensor) -> torch.Tensor:
+        """See `conditioning.LinearModel`."""
+        return self.scale * (rows @ self.weight.T + ones * self.bias)
+
 
 class MultiLabelHead(LinearHead):
     """The neutral text gets no gradient: it would get that of all classes together, which makes SGD overshoot."""
 
     def forward(self, x: torch.Tensor) -> torch.Tensor:
         """Features (B, D) -> logits (B, K + 1)."""
-        logits = super().forward(x)
-        return torch.cat([logits[:, :-1], logits[:, -1:].detach()], dim=1)
+        return _with_fixed_neutral(super().forward(x))
+
+    def of_rows(self, rows: torch.Tensor, ones: torch.Tensor) -> torch.Tensor:
+        """See `conditioning.LinearModel`."""
+        return _with_fixed_neutral(super().of_rows(rows, ones))
+
+
+def _with_fixed_neutral(logits: torch.Tensor) -> torch.Tensor:
+    return torch.cat([logits[:, :-1], logits[:, -1:].detach()], dim=1)
 
 
 class Linear:
@@ -51,11 +63,13 @@ class Linear:
         return head(setting.texts, setting.scale)
 
     def recipe(self, asked: Recipe, setting: Setting) -> Recipe:
-        """Plain SGD, unless the experiment names an optimiser or a learning rate.
+        """SGD, whitened with `auto_steps`, unless the experiment names an optimiser or a learning rate.
 
         The first steps of Adam are as long for classes without images as for the others. Where owners have few images
         of each of many classes, this takes the head far below zero-shot.
         """
-        if asked.model_fields_set & {"optimiser", "lr"}:
-            return asked
-        return asked.model_copy(update={"optimiser": "sgd", "lr": STEP / setting.scale**2})
+        sgd = {"optimiser": "sgd", "lr": STEP / setting.scale**2}
+        automatic = asked.is_automatic(setting.experiment)
+        if automatic and setting.experiment.objective != "captions":
+            return asked.conditioned(**sgd)
+        return asked.model_copy(update=sgd) if automatic or not asked.names_steps() else asked

@@ -34,7 +34,8 @@ class Training(Recipe):
     """The adapter, and how a client trains it.
 
     adapter: what is trained on the frozen CLIP. lr: the learning rate. Unless it or `optimiser` is given, the linear
-    head is trained with `sgd` and a learning rate that follows from the backbone's logit scale.
+    head is trained with `sgd` and a learning rate that follows from the backbone's logit scale; `auto_steps`
+    whitens its gradients.
     """
 
     adapter: AdapterChoice = Choice(name="linear")
@@ -59,6 +60,12 @@ class LocalTraining(LocalMethod):
     def recipe_for(self, setting: Setting) -> Recipe:
         """How a client trains the adapter."""
         return self.adapter.recipe(self.recipe, setting)
+
+    def cautious_recipe(self, setting: Setting) -> Recipe:
+        """How a client trains a model that easily learns a few images by heart, such as one of its own."""
+        recipe = self.recipe_for(setting)
+        applies = self.traits.cached and setting.experiment.objective == "single_label"
+        return recipe.conditioned() if applies and self.recipe.is_automatic(setting.experiment) else recipe
 
     def local(self, setting: Setting, group: str, incoming: Tensors) -> Fit:
         """Train the incoming adapter by the recipe."""

@@ -2,6 +2,7 @@
 
 from abc import abstractmethod
 from collections.abc import Mapping
+from dataclasses import replace
 
 import torch
 from torch import nn
@@ -19,6 +20,9 @@ HIGH, LOW = "moments.high", "moments.low"
 SUM, START, COUNTED = "sum", "start", "counted/"
 """Server tensors: the sum of moments, the head of version 0, and an empty tensor for each client in the sum."""
 
+PRIOR = "prior"
+"""Server tensor of a run in which the moments decide how much zero-shot counts: its logits as a head (K, D + 1)."""
+
 MAX_IMAGES, TOLERANCE = 1e12, 1 + 1e-6
 """How many images a client may claim to have, and the rounding error of float32, as a factor."""
 
@@ -35,6 +39,19 @@ class SumOfMoments(Method):
     @abstractmethod
     def head(self, gram: torch.Tensor, products: torch.Tensor, start: torch.Tensor) -> torch.Tensor:
         """The head (K, D + 1) with the bias at the end, from Z^T Z and Z^T Y. start: that of version 0."""
+
+    def is_automatic(self, setting: Setting) -> bool:
+        """Whether the run takes `automatic_head`: if the experiment sets no parameter and has today's defaults."""
+        return setting.experiment.defaults != "0.3" and not self.params.model_dump(exclude_none=True)
+
+    @abstractmethod
+    def automatic_head(self, gram: torch.Tensor, products: torch.Tensor, prior: torch.Tensor) -> torch.Tensor:
+        """As `head`, with parameters that follow from the moments. prior: the logits of zero-shot as a head."""
+
+    def init(self, setting: Setting) -> State:
+        """Zero-shot, which the server keeps if it is to weigh it."""
+        prior = functional.pad(setting.scale * setting.texts.cpu(), (0, 1))
+        return replace(super().init(setting), server={PRIOR: prior} if self.is_automatic(setting) else {})
 
     def build(self, setting: Setting, group: str, generator: torch.Generator) -> nn.Module:
         """The head, with weight (K, D) and bias (K)."""
@@ -74,11 +91,17 @@ class SumOfMoments(Method):
 
     def merge(self, state: State, folded: Mapping[str, Tensors], server_lr: float) -> State:
         """Add the moments of new clients, and compute the head."""
-        server = dict(state.server) or _initial(state.tensors[ALL])
+        server = _initial(state.tensors[ALL]) | state.server
+        if all(COUNTED + client in server for client in folded[ALL]):
+            return state
         for client, added in folded[ALL].items():
             if COUNTED + client not in server:
                 server |= {SUM: server[SUM] + added, COUNTED + client: torch.zeros(0)}
-        solution = self.head(*_unpacked(server[SUM], server[START]), server[START].double()).float()
+        gram, products = _unpacked(server[SUM], server[START])
+        if PRIOR in server:
+            solution = self.automatic_head(gram, products, server[PRIOR].double()).float()
+        else:
+            solution = self.head(gram, products, server[START].double()).float()
         head = {"weight": solution[:, :-1].contiguous(), "bias": solution[:, -1].contiguous()}
         return State(tensors={ALL: head}, server=server, assignment=state.assignment)
 
@@ -105,6 +128,16 @@ def moments(examples: Examples, classes: int) -> torch.Tensor:
     y = functional.one_hot(examples.y, classes).double()
     upper = torch.triu_indices(z.shape[1], z.shape[1])
     return torch.cat([(z.T @ z)[upper[0], upper[1]], (z.T @ y).reshape(-1)])
+
+
+def trust(products: torch.Tensor, prior: torch.Tensor) -> float:
+    """The factor from 0 to 1 with which the prior's logits have the least cross-entropy on the classes' mean features.
+
+    It is near 0 if the class names mislead the backbone.
+    """
+    images, factors = products[-1], torch.linspace(1, 0, 21).tolist()
+    logits = (prior @ products / images.clamp(min=1)).T
+    return float(min(factors, key=lambda factor: -float(images @ (factor * logits).log_softmax(dim=1).diagonal())))
 
 
 def _unpacked(total: torch.Tensor, start: torch.Tensor) -> tuple[torch.Tensor, torch.Tensor]:

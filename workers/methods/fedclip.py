@@ -6,14 +6,13 @@ import torch
 from pydantic import NonNegativeFloat, PositiveFloat, PositiveInt
 from torch import nn
 
-from quorate.schemas.base import Frozen
 from quorate.schemas.objective import OBJECTIVES
-from quorate.workers.adapters.gate import AttentionGate
+from quorate.workers.adapters.gate import AttentionGate, for_width
 from quorate.workers.local import Fit, LocalMethod
 from quorate.workers.method import Traits
 from quorate.workers.setting import Setting
 from quorate.workers.tensors import Tensors
-from quorate.workers.training import Recipe
+from quorate.workers.training import AutoSteps, Recipe
 
 PRESETS = {
     "paper": Recipe(
@@ -60,11 +59,11 @@ class FedClip(LocalMethod):
     )
     traits = Traits(objectives=OBJECTIVES)
 
-    class Params(Frozen):
+    class Params(AutoSteps):
         """A preset, and changes to it.
 
-        preset: `default`, or `paper` as in the released code. optimiser, lr, weight_decay, loss, batch, epochs, weight:
-        as in `fedavg`; null is the preset's value.
+        preset: `default`, or `paper` as in the released code. optimiser, lr, weight_decay, loss, batch, epochs, weight,
+        class_weight: as in `fedavg`; null is the preset's value.
         """
 
         preset: Literal["default", "paper"] = "default"
@@ -75,9 +74,15 @@ class FedClip(LocalMethod):
         batch: PositiveInt | None = None
         epochs: PositiveInt | None = None
         weight: Literal["images", "uniform"] | None = None
+        class_weight: Literal["none", "balanced"] | None = None
+
+        def names_steps(self) -> bool:
+            """Preset `paper` does, too."""
+            return bool(self.preset == "paper" or self.lr or self.optimiser)
 
     def __init__(self, params: Params) -> None:
         super().__init__(params)
+        self.params: FedClip.Params = params
         changes = params.model_dump(exclude={"preset"}, exclude_none=True)
         self.recipe = PRESETS[params.preset].model_copy(update=changes)
 
@@ -87,4 +92,5 @@ class FedClip(LocalMethod):
 
     def local(self, setting: Setting, group: str, incoming: Tensors) -> Fit:
         """Train the incoming gate by the recipe."""
-        return Fit(self.restore(setting, group, incoming), self.recipe)
+        recipe = for_width(self.recipe, setting) if self.params.is_automatic(setting.experiment) else self.recipe
+        return Fit(self.restore(setting, group, incoming), recipe)

@@ -88,7 +88,10 @@ class FedIns(LocalMethod):
         def match(pool: nn.Module) -> torch.Tensor:
             return self.params.match / (1 - self.params.match) * (1 - cast(torch.Tensor, pool.matched))
 
-        return Fit(self.restore(setting, group, incoming), self.params, match)
+        cautious = self.traits.cached and self.params.is_automatic(setting.experiment)
+        return Fit(
+            self.restore(setting, group, incoming), self.params.conditioned() if cautious else self.params, match
+        )
 
     def train(self, client: Client) -> Update:
         """Train one client, and report how evenly its images use the slots: `usage`, from 0 (one slot) to 1."""

@@ -9,7 +9,7 @@ import torch
 from pydantic import PositiveFloat, PositiveInt, model_validator
 from torch import nn
 
-from quorate.schemas.base import Choice, Frozen
+from quorate.schemas.base import Choice
 from quorate.schemas.messages import ALL
 from quorate.schemas.objective import OBJECTIVES
 from quorate.workers.method import Client, State, Traits, Update
@@ -17,7 +17,7 @@ from quorate.workers.methods._local import AdapterChoice, LocalTraining, Trainin
 from quorate.workers.optimiser import Sgd
 from quorate.workers.setting import Setting
 from quorate.workers.tensors import Tensors
-from quorate.workers.training import Decay, accuracy, fit, make_update
+from quorate.workers.training import AutoSteps, Decay, accuracy, fit, make_update
 
 FIRST, SECOND = "first_moment.", "second_moment."
 """The model holds the moments of each parameter under its name with these prefixes."""
@@ -85,7 +85,7 @@ class FedLalr(LocalTraining):
     )
     traits = Traits(means=(FIRST, SECOND), objectives=OBJECTIVES)
 
-    class Params(Frozen):
+    class Params(AutoSteps):
         """The adapter, and how a client trains it with AMSGrad.
 
         adapter: what is trained on the frozen CLIP. batch: images per step. epochs: passes over the client's images in
@@ -131,7 +131,9 @@ class FedLalr(LocalTraining):
         module = self.restore(client.setting, client.group, client.incoming)
         validation, names = accuracy(module, client.val), [name for name, _ in module.named_parameters()]
         optimiser = self._optimiser(module, client.incoming)
-        loss = fit(module, client.train, self.recipe, client.generator("batches"), optimiser=optimiser)
+        cautious = self.traits.cached and self.params.is_automatic(client.setting.experiment)
+        recipe = self.recipe.conditioned() if cautious else self.recipe
+        loss = fit(module, client.train, recipe, client.generator("batches"), optimiser=optimiser)
         after = module.state_dict()
         after |= {FIRST + name: m for name, m in zip(names, optimiser.first, strict=True)}
         after |= {SECOND + name: v for name, v in zip(names, optimiser.second, strict=True)}

@@ -112,7 +112,7 @@ class FedMD(SeveralAdapters):
         """Digest, revisit, and score the new public images."""
         name, incoming = self.params.adapter_of(client.name), client.incoming
         kind, own = self.kinds[name], self._own(client.setting, client.private, name)
-        recipe = kind.recipe_for(client.setting)
+        recipe = kind.cautious_recipe(client.setting)
         if client.base > 1:  # version 1 brings the first images, and version 2 their scores
             self.digest(own, self._inputs(client, "learnt"), incoming["scores"], client.generator("digest"))
         epochs = recipe.epochs if client.private else max(recipe.epochs, self.params.first_epochs)

@@ -6,9 +6,12 @@ from torch import nn
 from torch.nn import functional
 
 from quorate.schemas.base import Frozen
-from quorate.workers.methods._moments import SumOfMoments
+from quorate.workers.methods._moments import SumOfMoments, trust
 from quorate.workers.readout import Cosine
 from quorate.workers.setting import Setting
+
+STRENGTH = 0.5
+"""The weight of the log-odds that still lets zero-shot find classes without images."""
 
 
 class WithLogOdds(nn.Module):
@@ -52,20 +55,24 @@ class Gda(SumOfMoments):
         "one place; the sum over clients is Quorate's"
     )
     deviations = (
-        "the strength is fixed; the paper searches for it on validation images",
+        "the weight of zero-shot follows from the moments; the paper searches for a strength on validation images",
         "features are centred, and the covariance is shrunk by the spread of all images divided by their number",
         "a class without images gets the same log-odds for every image: those to expect if its mean is drawn like the "
         "other classes' means; the paper makes up features from similar classes",
     )
 
     class Params(Frozen):
-        """strength: the weight of the log-odds beside zero-shot. 1 is a little better if all classes have images."""
+        """strength: the weight of the log-odds beside zero-shot. Null lets the moments weigh both.
 
-        strength: PositiveFloat = 0.5
+        Zero-shot then counts as far as it tells the mean features of the classes apart. With `defaults: 0.3`
+        null is 0.5.
+        """
+
+        strength: PositiveFloat | None = None
 
     def __init__(self, params: Params) -> None:
         super().__init__(params)
-        self.strength = params.strength
+        self.strength = params.strength or STRENGTH
 
     def build(self, setting: Setting, group: str, generator: torch.Generator) -> nn.Module:
         """Zero-shot with log-odds of 0."""
@@ -74,6 +81,15 @@ class Gda(SumOfMoments):
     def head(self, gram: torch.Tensor, products: torch.Tensor, start: torch.Tensor) -> torch.Tensor:
         """The log-odds, by their strength."""
         return self.strength * log_odds(gram, products)
+
+    def automatic_head(self, gram: torch.Tensor, products: torch.Tensor, prior: torch.Tensor) -> torch.Tensor:
+        """The log-odds, minus the share of zero-shot that is not trusted. If all classes have images, Bayes' rule."""
+        head, images = log_odds(gram, products), products[-1]
+        if (images > 0).all():
+            head[:, -1] += images.log()
+        else:
+            head *= STRENGTH
+        return head - (1 - trust(products, prior)) * prior
 
 
 def log_odds(gram: torch.Tensor, products: torch.Tensor) -> torch.Tensor:

@@ -38,7 +38,7 @@ class LocalOnly(LocalTraining):
     def train(self, client: Client) -> Update:
         """Train the client's own adapter further, and keep it as private state. The update is empty."""
         module = self.personal(client.setting, client.group, client.incoming, client.private)
-        update = local_update(client, module, self.recipe_for(client.setting))
+        update = local_update(client, module, self.cautious_recipe(client.setting))
         own = {k: t + update.tensors[k] for k, t in module.state_dict().items()}
         return Update(tensors={}, weight=update.weight, metrics=update.metrics, private=own)
 

@@ -80,7 +80,7 @@ class PerAda(LocalTraining):
             return self.params.pull * torch.stack(distances).sum()
 
         recipe = self.recipe_for(client.setting)
-        loss = fit(own, client.train, recipe, client.generator("personal"), pull)
+        loss = fit(own, client.train, self.cautious_recipe(client.setting), client.generator("personal"), pull)
         sent = local_update(client, self.restore(client.setting, client.group, client.incoming), recipe)
         metrics = sent.metrics | ({"personal_loss": loss} if math.isfinite(loss) else {})
         private = {name: t.detach().clone() for name, t in own.state_dict().items()}

@@ -16,7 +16,7 @@ from quorate.workers.methods._local import LocalTraining, Training
 from quorate.workers.optimiser import Sgd
 from quorate.workers.setting import Setting
 from quorate.workers.tensors import Tensors, generator, norm
-from quorate.workers.training import BatchLoss, accuracy, batches, make_update, one_thread
+from quorate.workers.training import accuracy, epoch, kept_share, loss_by, make_update, one_thread
 
 GROWTH = 10.0
 """How many times as far from version 0 a task may end as the client's models were before."""
@@ -102,20 +102,21 @@ class PFedMac(LocalTraining):
 
     @one_thread()
     def _train(self, client: Client, purpose: str) -> Update:
-        setting, data = client.setting, client.train
+        setting = client.setting
         recipe, origin = self.recipe_for(setting), self.origin(setting, client.group)
-        lr = recipe.lr / self.params.inner_steps
+        lr = kept_share(recipe, client.train) * recipe.lr / self.params.inner_steps
         if (step := lr * self.params.gamma) > self.params.rho:
             raise ConfigError(f"pfedmac: steps of lr x gamma = {step:.2g} jump over rho", hint="raise rho")
         model = self.restore(setting, client.group, client.incoming)
         before = max(distance(t, origin) for t in (client.incoming, client.private or client.incoming))
         order, losses = client.generator(purpose), list[torch.Tensor]()
-        batch_loss = BatchLoss(model, recipe, None)
+        batch_loss = loss_by(model, recipe, None)
+        data = batch_loss.prepared(client.train)
 
         def on_batch(chosen: torch.Tensor) -> Callable[[], None]:
             return lambda: losses.append(batch_loss.backward(data.x[chosen], data.y[chosen]))
 
-        epochs = chain.from_iterable(batches(len(data), recipe, order) for _ in repeat(None, self.params.outer_steps))
+        epochs = chain.from_iterable(epoch(data, recipe, order) for _ in repeat(None, self.params.outer_steps))
         model.train()
         copy = self.solve(model, client.incoming, origin, map(on_batch, epochs), lr)
         model.eval()

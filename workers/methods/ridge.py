@@ -4,7 +4,14 @@ import torch
 from pydantic import PositiveFloat
 
 from quorate.schemas.base import Frozen
-from quorate.workers.methods._moments import SumOfMoments
+from quorate.workers.methods._moments import SumOfMoments, trust
+from quorate.workers.setting import Setting
+
+PENALTY, LEAST_PENALTY = 0.5, 1e-3
+"""The automatic penalty as a share of the features' total variance, and its lower limit."""
+
+PRIOR_IMAGES = 3
+"""With so many images per class, a trusted logit of zero-shot counts as much as a score of the regression."""
 
 
 class Ridge(SumOfMoments):
@@ -43,22 +50,39 @@ class Ridge(SumOfMoments):
     class Params(Frozen):
         """penalty: lambda, how strongly the head is pulled towards the class texts.
 
-        On drawn images, accuracies with 0.1 to 30 differed no more than those of two seeds.
+        With null, lambda follows the variance of the features and pulls towards 0. Zero-shot is then added as far as it
+        tells the mean features of the classes apart, and fades with more images. With `defaults: 0.3` or `start_from`
+        null is 1.
         """
 
-        penalty: PositiveFloat = 1.0
+        penalty: PositiveFloat | None = None
 
     def __init__(self, params: Params) -> None:
         super().__init__(params)
-        self.penalty = params.penalty
+        self.penalty = params.penalty or 1.0
 
     def head(self, gram: torch.Tensor, products: torch.Tensor, start: torch.Tensor) -> torch.Tensor:
-        """Solve (Z^T Z + lambda I) W = Z^T Y + lambda W0 for W.
+        """Solve (Z^T Z + lambda I) W = Z^T Y + lambda W0 for W."""
+        return _solved(gram, products + self.penalty * start.T, self.penalty)
 
-        Negative eigenvalues can only come from rounding or invented moments. They count as zero, so there is a solution
-        whatever was sent.
-        """
-        values, vectors = torch.linalg.eigh(gram)
-        wanted = products + self.penalty * start.T
-        solution: torch.Tensor = vectors @ ((vectors.T @ wanted) / (values.clamp(min=0) + self.penalty)[:, None])
-        return solution.T
+    def is_automatic(self, setting: Setting) -> bool:
+        """Not with `start_from`, because only `head` keeps something of the earlier model."""
+        return super().is_automatic(setting) and setting.experiment.start_from is None
+
+    def automatic_head(self, gram: torch.Tensor, products: torch.Tensor, prior: torch.Tensor) -> torch.Tensor:
+        """Plain ridge regression plus zero-shot."""
+        count = gram[-1, -1]
+        variance = float(gram.trace() / count - (gram[-1] / count).square().sum())
+        weight = trust(products, prior) * PRIOR_IMAGES * len(prior) / count
+        return _solved(gram, products, max(PENALTY * variance, LEAST_PENALTY)) + weight * prior
+
+
+def _solved(gram: torch.Tensor, wanted: torch.Tensor, penalty: float) -> torch.Tensor:
+    """W^T for (gram + penalty I) W = wanted.
+
+    Negative eigenvalues can only come from rounding or invented moments. They count as zero, so there is a solution
+    whatever was sent.
+    """
+    values, vectors = torch.linalg.eigh(gram)
+    solution: torch.Tensor = vectors @ ((vectors.T @ wanted) / (values.clamp(min=0) + penalty)[:, None])
+    return solution.T

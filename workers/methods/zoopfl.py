@@ -12,14 +12,18 @@ from torch.nn import functional
 
 from quorate.schemas.messages import ALL
 from quorate.workers.black_box import BUILT_IN, Querying, black_box
+from quorate.workers.conditioning import STEP, caution
 from quorate.workers.data.lazy_images import in_batches
 from quorate.workers.method import Client, Examples, Method, State, Update
 from quorate.workers.setting import Setting
 from quorate.workers.tensors import Tensors
-from quorate.workers.training import Recipe, accuracy, batches, fit, make_update, one_thread
+from quorate.workers.training import AutoSteps, Recipe, accuracy, batches, fit, make_update, one_thread
 
 SIDE = 16
 """The auto-encoder sees images with so many pixels a side."""
+
+SCALE = 10.0
+"""The logit scale up to which encoder and embedding take their whole learning rates with `auto_steps`."""
 
 Losses = Callable[[torch.Tensor], torch.Tensor]
 """P codes for each of B inputs (P, B, d) -> their losses (P, B)."""
@@ -59,7 +63,7 @@ class ZooPFL(Method):
         "a late update from that stage still changes the encoder, but never the frozen decoder",
     )
 
-    class Params(Querying):
+    class Params(Querying, AutoSteps):
         """The black box, the auto-encoder, and the three stages of training.
 
         latent, embedding: numbers in the code of an input, and in a client's private part of it. keep_detail: add what
@@ -85,6 +89,10 @@ class ZooPFL(Method):
         map_epochs: NonNegativeInt = 1
         map_lr: PositiveFloat = 1e-3
         batch: PositiveInt = 32
+
+        def names_steps(self) -> bool:
+            """Whether the experiment names a learning rate of the last two stages."""
+            return not self.model_fields_set.isdisjoint({"lr", "embedding_lr", "map_lr"})
 
     def __init__(self, params: Params) -> None:
         super().__init__(params)
@@ -165,8 +173,11 @@ class ZooPFL(Method):
 
     def _train_inputs(self, model: "Personal", client: Client) -> None:
         p, draw = self.params, client.generator("directions")
-        encoder = Recipe(lr=p.lr).optimise(model.shared.encoder.parameters())
-        embedding = Recipe(lr=p.embedding_lr).optimise([model.own.embedding])
+        share = 1.0
+        if p.is_automatic(client.setting.experiment):
+            share = caution(client.train.y) * min(1, SCALE / client.setting.scale)
+        encoder = Recipe(lr=share * p.lr).optimise(model.shared.encoder.parameters())
+        embedding = Recipe(lr=share * p.embedding_lr).optimise([model.own.embedding])
         for chosen in self._batches(client, p.epochs):
             batch = Examples(client.train.x[chosen], client.train.y[chosen])
             code = model.shared.encoder(as_rows(batch.x), model.own.embedding)
@@ -182,6 +193,8 @@ class ZooPFL(Method):
         if not p.map_epochs:
             return float(functional.cross_entropy(scores, client.train.y))
         recipe = Recipe(lr=p.map_lr, epochs=p.map_epochs, batch=p.batch)
+        if p.is_automatic(client.setting.experiment):
+            recipe = recipe.conditioned(optimiser="sgd", lr=STEP)
         return fit(model.own, Examples(scores, client.train.y), recipe, client.generator("map"))
 
 
@@ -270,8 +283,16 @@ class Own(nn.Module):
         self.weight, self.bias = nn.Parameter(torch.zeros(classes, classes)), nn.Parameter(torch.zeros(classes))
 
     def forward(self, scores: torch.Tensor) -> torch.Tensor:
-        """(B, K) -> (B, K). The mean of a row says nothing about its class, so the weights do not see it."""
-        return scores + functional.linear(scores - scores.mean(dim=1, keepdim=True), self.weight, self.bias)
+        """(B, K) -> (B, K)."""
+        return scores + functional.linear(self.rows(scores), self.weight, self.bias)
+
+    def rows(self, scores: torch.Tensor) -> torch.Tensor:
+        """The mean of a row says nothing about its class, so the weights do not see it."""
+        return scores - scores.mean(dim=1, keepdim=True)
+
+    def of_rows(self, rows: torch.Tensor, ones: torch.Tensor) -> torch.Tensor:
+        """See `conditioning.LinearModel`."""
+        return rows @ self.weight.T + ones * self.bias
 
 
 class Personal(nn.Module):
