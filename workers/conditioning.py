@@ -23,6 +23,9 @@ FULL_BATCH, FULL_EPOCH = 32, 256
 FEW, PLENTY = 6, 16
 """Images per class: with fewer than FEW the mix of classes counts as chance, and PLENTY need no caution."""
 
+MANY_CLASSES = 30
+"""Fewer classes than these need fewer images each, in proportion."""
+
 ABSENT = 0.01
 """The number of images that a class without any counts as."""
 
@@ -69,5 +72,8 @@ def class_offsets(y: torch.Tensor, classes: int) -> torch.Tensor:
 
 
 def _images_per_class(y: torch.Tensor) -> float:
-    """The mean over the classes that occur. Several labels and captions count as plenty."""
-    return len(y) / int(class_counts(y).count_nonzero()) if y.dim() == 1 and len(y) else PLENTY
+    """The mean over the classes that occur, raised if they are few. Several labels and captions count as plenty."""
+    if y.dim() > 1 or not len(y):
+        return PLENTY
+    classes = int(class_counts(y).count_nonzero())
+    return len(y) / classes * max(1, MANY_CLASSES / classes)

@@ -2,7 +2,6 @@
 
 from abc import abstractmethod
 from collections.abc import Mapping
-from dataclasses import replace
 
 import torch
 from torch import nn
@@ -13,15 +12,15 @@ from quorate.workers.adapters.linear import LinearHead
 from quorate.workers.method import Client, Examples, Method, State, Traits, Update
 from quorate.workers.orchestrator_plugins import Aggregator, Fold
 from quorate.workers.setting import Setting
-from quorate.workers.tensors import Tensors
+from quorate.workers.tensors import FOR_SERVER, Tensors
 from quorate.workers.training import accuracy
 
 HIGH, LOW = "moments.high", "moments.low"
 SUM, START, COUNTED = "sum", "start", "counted/"
 """Server tensors: the sum of moments, the head of version 0, and an empty tensor for each client in the sum."""
 
-PRIOR = "prior"
-"""Server tensor of a run in which the moments decide how much zero-shot counts: its logits as a head (K, D + 1)."""
+PRIOR = FOR_SERVER + "prior"
+"""The logits of zero-shot as a head (K, D + 1). If the server is to weigh them, version 0 brings them to it."""
 
 MAX_IMAGES, TOLERANCE = 1e12, 1 + 1e-6
 """How many images a client may claim to have, and the rounding error of float32, as a factor."""
@@ -49,9 +48,15 @@ class SumOfMoments(Method):
         """As `head`, with parameters that follow from the moments. prior: the logits of zero-shot as a head."""
 
     def init(self, setting: Setting) -> State:
-        """Zero-shot, which the server keeps if it is to weigh it."""
-        prior = functional.pad(setting.scale * setting.texts.cpu(), (0, 1))
-        return replace(super().init(setting), server={PRIOR: prior} if self.is_automatic(setting) else {})
+        """Zero-shot, with the prior for `automatic_head`."""
+        model = super().init(setting).tensors[ALL]
+        if self.is_automatic(setting):
+            model[PRIOR] = functional.pad(setting.scale * setting.texts.cpu(), (0, 1))
+        return State(tensors={ALL: model})
+
+    def restore(self, setting: Setting, group: str, tensors: Tensors) -> nn.Module:
+        """The head, without the prior."""
+        return super().restore(setting, group, {name: t for name, t in tensors.items() if name != PRIOR})
 
     def build(self, setting: Setting, group: str, generator: torch.Generator) -> nn.Module:
         """The head, with weight (K, D) and bias (K)."""
@@ -91,7 +96,7 @@ class SumOfMoments(Method):
 
     def merge(self, state: State, folded: Mapping[str, Tensors], server_lr: float) -> State:
         """Add the moments of new clients, and compute the head."""
-        server = _initial(state.tensors[ALL]) | state.server
+        server = dict(state.server) or _initial(state.tensors[ALL])
         if all(COUNTED + client in server for client in folded[ALL]):
             return state
         for client, added in folded[ALL].items():
@@ -152,7 +157,8 @@ def _unpacked(total: torch.Tensor, start: torch.Tensor) -> tuple[torch.Tensor, t
 def _initial(model: Tensors) -> Tensors:
     start = torch.cat([model["weight"], model["bias"][:, None]], dim=1)
     classes, rows = start.shape
-    return {SUM: torch.zeros(_triangle(rows) + rows * classes, dtype=torch.float64), START: start}
+    prior = {PRIOR: model[PRIOR]} if PRIOR in model else {}
+    return prior | {SUM: torch.zeros(_triangle(rows) + rows * classes, dtype=torch.float64), START: start}
 
 
 def _size(model: Tensors) -> tuple[int, int]:

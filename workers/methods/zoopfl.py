@@ -12,7 +12,7 @@ from torch.nn import functional
 
 from quorate.schemas.messages import ALL
 from quorate.workers.black_box import BUILT_IN, Querying, black_box
-from quorate.workers.conditioning import STEP, caution
+from quorate.workers.conditioning import caution
 from quorate.workers.data.lazy_images import in_batches
 from quorate.workers.method import Client, Examples, Method, State, Update
 from quorate.workers.setting import Setting
@@ -22,8 +22,8 @@ from quorate.workers.training import AutoSteps, Recipe, accuracy, batches, fit, 
 SIDE = 16
 """The auto-encoder sees images with so many pixels a side."""
 
-SCALE = 10.0
-"""The logit scale up to which encoder and embedding take their whole learning rates with `auto_steps`."""
+MAP_STEP = 0.3
+"""The learning rate of the output map with `auto_steps`, for whitened SGD."""
 
 Losses = Callable[[torch.Tensor], torch.Tensor]
 """P codes for each of B inputs (P, B, d) -> their losses (P, B)."""
@@ -173,9 +173,7 @@ class ZooPFL(Method):
 
     def _train_inputs(self, model: "Personal", client: Client) -> None:
         p, draw = self.params, client.generator("directions")
-        share = 1.0
-        if p.is_automatic(client.setting.experiment):
-            share = caution(client.train.y) * min(1, SCALE / client.setting.scale)
+        share = caution(client.train.y) if p.is_automatic(client.setting.experiment) else 1.0
         encoder = Recipe(lr=share * p.lr).optimise(model.shared.encoder.parameters())
         embedding = Recipe(lr=share * p.embedding_lr).optimise([model.own.embedding])
         for chosen in self._batches(client, p.epochs):
@@ -194,7 +192,7 @@ class ZooPFL(Method):
             return float(functional.cross_entropy(scores, client.train.y))
         recipe = Recipe(lr=p.map_lr, epochs=p.map_epochs, batch=p.batch)
         if p.is_automatic(client.setting.experiment):
-            recipe = recipe.conditioned(optimiser="sgd", lr=STEP)
+            recipe = recipe.conditioned(optimiser="sgd", lr=MAP_STEP)
         return fit(model.own, Examples(scores, client.train.y), recipe, client.generator("map"))
 
 
