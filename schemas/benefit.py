@@ -12,6 +12,9 @@ from quorate.schemas.class_scores import Share
 Z = 1.96
 """The normal quantile of a 95 % interval."""
 
+BASELINES = ("zero_shot", "local_only", "centralised")
+"""Methods whose results say nothing about joining a federation."""
+
 
 class _Accuracies(Frozen):
     zero_shot: Share = Field(description="the frozen backbone, 0 to 1")
@@ -58,6 +61,7 @@ class Benefit(Frozen):
     """The federation against each owner alone."""
 
     balanced: bool = Field(False, description="whether all classes of an owner count the same in these accuracies")
+    baseline: str = Field("", description="the method, if it is a baseline and no federation")
     mean: Gain
     clients: dict[Name, Gain]
     never_found: tuple[Label, ...] = Field((), description="classes of which no personal model finds a test image")

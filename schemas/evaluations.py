@@ -4,7 +4,7 @@ from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any, TypeVar
 
-from quorate.schemas.benefit import Baselines, Benefit, gains
+from quorate.schemas.benefit import BASELINES, Baselines, Benefit, gains
 from quorate.schemas.class_scores import (
     Cell,
     ClassScores,
@@ -63,6 +63,7 @@ class Evaluations:
         self.zero_shot_predictions: dict[str, Predictions] = {}
         self.facts: dict[int, dict[str, Mapping[str, Any]]] = {}
         self.spec: Mapping[str, Any] = {}
+        self.method = ""
         self.last_complete = -1
         for event in events:
             self.add(event)
@@ -71,7 +72,8 @@ class Evaluations:
         """Add an event. Returns the evaluation that it completes, unless a later version has a complete one."""
         facts, owner = event.facts, str(event.client)
         if event.event == "started":
-            self.spec = facts.get("experiment", {}).get("evaluate", {})
+            experiment = facts.get("experiment", {})
+            self.spec, self.method = experiment.get("evaluate", {}), experiment.get("method", {}).get("name", "")
         if event.event in ("described", "joined"):
             self.clients |= facts["clients"]
             self.held_out |= set(facts["held_out"])
@@ -156,7 +158,10 @@ class Evaluations:
         overall, clients = gains(owners, self.examples)
         personal = class_scores(self.classes, self._predictions(version, "personal_predictions"))
         missed = tuple(c.name for c in personal if c.images and not c.recall)
-        return Benefit(balanced=self.score != "accuracy", mean=overall, clients=clients, never_found=missed)
+        baseline = self.method if self.method in BASELINES else ""
+        return Benefit(
+            baseline=baseline, balanced=self.score != "accuracy", mean=overall, clients=clients, never_found=missed
+        )
 
     def reported(self, version: int, fact: str) -> dict[str, Any]:
         """A fact of each training client that has reported it."""

@@ -6,6 +6,7 @@ It works with the logits of any method. The blend is itself a factor for these l
 import torch
 from torch import nn
 
+from quorate.schemas.base import digest
 from quorate.workers.own_model import Head, OwnModel, brier, indicators, merit
 from quorate.workers.tensors import Tensors
 
@@ -55,6 +56,11 @@ def adapt(joint: torch.Tensor, own: OwnModel | None, train: torch.Tensor, val: t
     if val.dim() > 1:  # the neutral logit gets nothing
         head = {name: torch.cat([t, torch.zeros_like(t[:1])]) for name, t in head.items()}
     return head | {"factor": factor.reshape(1).clone()}
+
+
+def folder_name(client: str, version: int) -> str:
+    """Where a site keeps a personal model: apart from the client's private state, whose older files are deleted."""
+    return f"personal-v{version}-{digest(client.encode())[:16]}"  # as short as a name must be
 
 
 def fits(tensors: Tensors, classes: int, dim: int | None) -> bool:

@@ -23,6 +23,7 @@ from quorate.workers.execution.private_state import PrivateFiles
 from quorate.workers.execution.site import read_site
 from quorate.workers.method import Method
 from quorate.workers.methods._adapters_of_clients import AdaptersOfClients, backbone_fingerprint
+from quorate.workers.personal_model import folder_name
 from quorate.workers.pipeline import of_method
 from quorate.workers.plugins import plugin_class
 from quorate.workers.tensors import Tensors, fingerprint, unpack
@@ -58,11 +59,13 @@ def chosen(
     _check_client(adapter, events, client)
     trained = _of_client(adapter, events, client, plugins, site)
     if model := personal_models.references(events, adapter.facts.version).get(client):
-        at_site = model.key.startswith(OWN)
-        tensors = _at_site(site, adapter.facts.run, client, model.sha256) if at_site else _in_folder(folder, model)
+        if model.key.startswith(OWN):
+            tensors = _at_site(site, adapter.facts.run, client, model.sha256, adapter.facts.version)
+        else:
+            tensors = _in_folder(folder, model)
         return _personal(trained, client, tensors, PERSONAL)
     if Evaluations(events[:1]).spec.get("personal"):
-        hint = "owners adapt the last version when they evaluate it; leave out the client for the joint model"
+        hint = f"run again with rounds.versions: {adapter.facts.version}, or name no client"
         raise ConfigError(f"{client} has no personal model of version {adapter.facts.version}", hint=hint)
     if trained.facts.client is None and len(by_group(adapter)) < 2:
         raise ConfigError(f"{adapter.facts.method.name} has one model for all clients", hint="do not name a client")
@@ -120,13 +123,13 @@ def _stored_group(adapter: Adapter, events: list[Event], client: str) -> str:
     raise ConfigError(f"this adapter of an earlier release does not name the group of {client}", hint=hint)
 
 
-def _at_site(site: Path | None, run: str, client: str, sha256: str) -> Tensors:
-    """The private state of a site's client. Raises ConfigError."""
+def _at_site(site: Path | None, run: str, client: str, sha256: str, version: int | None = None) -> Tensors:
+    """The private state of a site's client, or what it has adapted from a version. Raises ConfigError."""
     if site is None:
         hint = "copy the folder of the run to that site, and add --data site.yaml there"
         raise ConfigError(f"the personal model of {client} never leaves its site", hint=hint)
     folder = read_site(site).private
-    if state := PrivateFiles(folder).find(run, client, sha256):
+    if state := PrivateFiles(folder).find(run, client if version is None else folder_name(client, version), sha256):
         return state
     hint = "name the site.yaml of the worker that has trained it"
     raise ConfigError(f"{folder} does not hold the personal model of {client} in run {run}", hint=hint)

@@ -29,15 +29,20 @@ def points(gain: Gain) -> str:
 
 def _joining(benefit: Benefit, owners: int) -> Iterator[str]:
     mean, compared = benefit.mean, len(benefit.clients)
-    if compared > 1 and (losers := [name for name, g in benefit.clients.items() if g.gain < -g.margin]):
+    if (
+        compared > 1
+        and not benefit.baseline
+        and (losers := [name for name, g in benefit.clients.items() if g.gain < -g.margin])
+    ):
         yield f"clearly better off alone: {_some(losers)}"
     verdict = "did not help" if mean.gain <= 0 else "helped" if mean.gain > mean.margin else "brought no clear gain"
     scope = ["balanced accuracy"] if benefit.balanced else []
     scope += [f"{compared:,} of {owners:,} owners"] if compared < owners else []
     note = f" ({', '.join(scope)})" if scope else ""
+    head = "no federation" if benefit.baseline else f"joining {verdict}"
     yield (
-        f"joining {verdict}{note}: zero-shot {percent(mean.zero_shot, unit='')}, alone {percent(mean.alone, unit='')}, "
-        f"federation {percent(mean.federation)} ({points(mean)})"
+        f"{head}{note}: zero-shot {percent(mean.zero_shot, unit='')}, alone {percent(mean.alone, unit='')}, "
+        f"{benefit.baseline or 'federation'} {percent(mean.federation)} ({points(mean)})"
     )
 
 

@@ -19,7 +19,7 @@ from quorate.orchestrator.export.client_model import chosen
 from quorate.orchestrator.storage import run_folder
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment
-from quorate.workers.execution import client_tasks
+from quorate.workers.execution import client_tasks, private_state
 from tests.runs.here import ignore
 from tests.runs.test_labels_and_captions import RecordedSite, command
 from tests.scenes import draw_scenes, scenes_experiment
@@ -79,6 +79,7 @@ def test_an_owner_gets_the_personal_model_whose_score_is_reported(rows, method):
         assert row["gain"] == pytest.approx(row["personal"] - row["alone"], abs=1e-6)
         assert not np.allclose(own.predict_proba(files), result.predict_proba(files), atol=0.01)
     assert result.details.benefit.mean.joint == pytest.approx(result.accuracy)
+    assert result.verdicts[-1].startswith("no federation" if method == "local_only" else "joining")
 
 
 def test_a_personal_model_is_exported_and_a_damaged_one_is_refused(rows, monkeypatch, capsys):
@@ -95,13 +96,16 @@ def test_a_personal_model_is_exported_and_a_damaged_one_is_refused(rows, monkeyp
         chosen(Path(shutil.copy(result.adapter_file, "copy.safetensors")), None, "flat")
 
 
-def test_the_personal_model_of_a_site_stays_there(rows, tmp_path):
-    asked = experiment(personal=True) | {"sites": ["clinic"]}
+def test_the_personal_model_of_a_site_stays_there(rows, tmp_path, monkeypatch):
+    monkeypatch.setattr(private_state, "KEPT_VERSIONS", 1)
+    asked = experiment(personal=True, every=1, patience=5) | {"sites": ["clinic"]}
+    asked["rounds"]["versions"] = 2
     bus = RecordedSite(tmp_path, asked.pop("data"))
     runtime = Runtime(blobs=FileBlobs(tmp_path / "blobs"), state=bus.state, stream=bus.stream, bus=bus)
     made = Experiment.model_validate(asked)
     folder = run_folder.save(runs.execute(plan(made), runtime, "r", ignore), made, tmp_path)
     assert not list(tmp_path.rglob("personal"))
+    assert len(list(bus.worker.site.data.private.glob("r/personal-*/*"))) == 2 * 2  # either version may be the best
     files, labels = images(rows, ["flat"])
     with pytest.raises(ConfigError, match="never leaves its site"):
         quorate.load(folder, client="clinic.flat").predict(files)

@@ -30,6 +30,7 @@ from quorate.workers.execution.private_state import PrivateStore
 from quorate.workers.execution.resources import Resources, concatenate, select
 from quorate.workers.method import Client, Examples, Method, Update
 from quorate.workers.own_model import OutOfTime
+from quorate.workers.personal_model import folder_name
 from quorate.workers.pipeline import (
     Codec,
     Label,
@@ -249,7 +250,8 @@ class ClientTask:
             compared = compare(found, features, self.setting, cached=self.method.traits.cached, until=until)
         except OutOfTime:
             return result.model_copy(update={"metrics": result.metrics | {"alone_overdue": 1.0}})
-        personal = self.private.write(self.task.run, slot, compared.personal)
+        apart = slot.model_copy(update={"client": folder_name(slot.client, self.task.base)})
+        personal = self.private.write(self.task.run, apart, compared.personal)
         more = {"baselines": compared.baselines, "personal_predictions": compared.predictions, "private": personal}
         return result.model_copy(update=more)
 
