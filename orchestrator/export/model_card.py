@@ -185,6 +185,7 @@ def _accuracy(card: CardData, evaluations: Evaluations, scores: Mapping[str, Sco
     columns = ("test images", "zero-shot", "accuracy", "95 % interval")
     return [
         "## Accuracy",
+        *_personal_accuracy(card, evaluations),
         f"Version {card.facts.version} on the owners' test images.{group}",
         *filter(None, [ACCURACY.get(card.facts.objective)]),
         *(f"- {name}: {percent(value)}" for name, value in ranking.items()),
@@ -195,6 +196,20 @@ def _accuracy(card: CardData, evaluations: Evaluations, scores: Mapping[str, Sco
         "The interval is Wilson's for a binomial share. It covers the random choice of the test images, but not other "
         "owners, other kinds of images or other seeds of the training.",
     ]
+
+
+def _personal_accuracy(card: CardData, evaluations: Evaluations) -> Iterator[str]:
+    """The score of the exported model, if it is one of `evaluate.personal`."""
+    if not (card.facts.client and evaluations.spec.get("personal")):
+        return
+    benefit = evaluations.benefit(card.facts.version)
+    if benefit and (own := benefit.clients.get(card.facts.client)):
+        yield (
+            f"This personal model has {'a balanced' if benefit.balanced else 'an'} accuracy of {percent(own.personal)} "
+            f"on its owner's test images. The joint model has {percent(own.joint)}, and a model of the owner's images "
+            f"alone {percent(own.alone)}."
+        )
+    yield "The figures below are those of the joint model, before the owner adapted it."
 
 
 def _method(card: CardData) -> list[str]:

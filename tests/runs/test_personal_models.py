@@ -87,6 +87,8 @@ def test_a_personal_model_is_exported_and_a_damaged_one_is_refused(rows, monkeyp
     expected = command("predict", result.name, file, "--client", "flat")
     assert exported(quorate.load(result.folder, client="flat"), file, monkeypatch, capsys) == expected
     assert command("predict", f"export-{result.name}", file) == expected
+    card = Path(f"export-{result.name}/README.md").read_text()
+    assert f"personal model has an accuracy of {100 * result.clients[0]['personal']:.1f} %" in card
     assert "Alone or together" in result.report().read_text() and result.verdicts[-1].startswith("joining")
     for model in result.folder.glob("personal/*"):
         model.write_bytes(model.read_bytes()[:-1])
