@@ -43,7 +43,7 @@ class Runner:
         """The accuracy on the held-out domain and the mean of all domains, at the best version by validation."""
         outcome = self._run(experiment)
         evaluations = Evaluations(outcome.events)
-        best = evaluations.at(outcome.best.version if outcome.best else outcome.report.version)
+        best = evaluations.at(outcome.best.number if outcome.best else outcome.report.version)
         ((domain, held_out),) = best.held_out.items()
         found = {"held_out": held_out, "domains": fmean([held_out, *best.clients.values()])}
         return found | {"version": best.version, "images": evaluations.examples[domain]}
