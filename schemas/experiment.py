@@ -14,6 +14,8 @@ from pydantic import (
     NonNegativeInt,
     PositiveFloat,
     PositiveInt,
+    SerializerFunctionWrapHandler,
+    field_serializer,
     field_validator,
     model_validator,
 )
@@ -172,6 +174,12 @@ class Evaluate(Frozen):
         return self
 
     @model_validator(mode="after")
+    def _check_personal(self) -> Self:
+        if self.personal and not self.final:
+            raise ValueError("personal models are made in the last evaluation: set `final: true` or `personal: false`")
+        return self
+
+    @model_validator(mode="after")
     def _check_patience(self) -> Self:
         if self.patience and not self.every:
             raise ValueError("patience counts evaluations, so `every` must be 1 or more")
@@ -312,6 +320,11 @@ class Setting(Frozen):
     fingerprint: str | None = None
     split: SplitRecord | None = Field(default=None, exclude_if=lambda split: split is None)
     earlier: EarlierRun | None = Field(default=None, exclude_if=lambda earlier: earlier is None)
+
+    @field_serializer("experiment", mode="wrap")
+    def _omit_implied_defaults(self, experiment: Experiment, serialise: SerializerFunctionWrapHandler) -> object:
+        """Workers of release 0.3 do not know the key."""
+        return {key: value for key, value in serialise(experiment).items() if (key, value) != ("defaults", "0.3")}
 
 
 class SiteData(Frozen):

@@ -17,7 +17,7 @@ from torch.nn.utils.rnn import pad_sequence
 
 from quorate.workers.method import Examples
 from quorate.workers.tensors import Tensors, keep_freed_memory
-from quorate.workers.training import PADDING, BatchLoss, Penalty, Recipe, epoch, kept_share, loss_by, one_thread
+from quorate.workers.training import PADDING, BatchLoss, Penalty, Recipe, epoch, loss_by, one_thread
 
 
 @dataclass(frozen=True)
@@ -60,8 +60,8 @@ def fit_many(
     names, fitted = _names(batch_loss), dict[int, Fitted]()
     for row, i in enumerate(order):
         own, end = {name: changed[of][row] for name, of in names.items()}, len(schedules[i])
-        if (share := kept_share(recipe, parts[i])) < 1:
-            own = {name: share * change for name, change in own.items()}
+        with one_thread():
+            own = batch_loss.kept(own, parts[i])
         last_epoch = losses[end - end // recipe.epochs : end]
         fitted[i] = Fitted(own, sum(loss[row] for loss in last_epoch) / len(last_epoch) if last_epoch else math.nan)
     return [fitted[i] for i in range(count)]

@@ -2,6 +2,7 @@
 
 The features of similar images share most of their length, and classes differ in directions of little variance. A plain
 gradient step overshoots along the common mean and hardly moves along the others. Whitening makes all equally fast.
+In a hidden layer the common mean saturates all units, unless the layer is trained on centred features.
 A client with a few images of many classes learns mostly which classes it happens to have, unless it is cautious.
 """
 
@@ -39,6 +40,14 @@ class LinearModel(Protocol):
 
     def of_rows(self, rows: torch.Tensor, ones: torch.Tensor) -> torch.Tensor:
         """The parameters' part of the logits (B, K). ones: (B, 1), what the bias is multiplied with."""
+
+
+@runtime_checkable
+class HiddenLayerModel(Protocol):
+    """A model that begins with a linear layer `hidden`, which can be trained on centred features."""
+
+    def from_hidden(self, x: torch.Tensor, outputs: torch.Tensor) -> torch.Tensor:
+        """The logits (B, K) of features for which the layer has these outputs."""
 
 
 def whitened(rows: torch.Tensor, batch: int) -> torch.Tensor:

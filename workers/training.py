@@ -79,7 +79,7 @@ class Recipe(AutoSteps):
     class_weight: Literal["none", "balanced"] = "none"
 
     def conditioned(self, **changes: object) -> "Conditioned":
-        """The recipe with these changes, for a cautious client."""
+        """The recipe with these changes, fitted to the features of each client."""
         return Conditioned.model_validate({name: getattr(self, name) for name in Recipe.model_fields} | changes)
 
     def optimise(self, parameters: Iterable[torch.Tensor]) -> Sgd:
@@ -93,7 +93,12 @@ class Recipe(AutoSteps):
 
 
 class Conditioned(Recipe):
-    """The recipe of a cautious client, whose SGD on a linear model is whitened (see `workers.conditioning`)."""
+    """A recipe that whitens the SGD of a linear model and centres a hidden layer (see `workers.conditioning`).
+
+    cautious: a client with few images per class keeps only a share of its change, and offsets its mix of classes.
+    """
+
+    cautious: bool = True
 
 
 def contrastive(logits: torch.Tensor, labels: torch.Tensor) -> torch.Tensor:
@@ -148,6 +153,10 @@ class BatchLoss(nn.Module):
         """All examples of one client, in the form that this loss takes."""
         return examples
 
+    def kept(self, changed: Tensors, examples: Examples) -> Tensors:
+        """The change of the model, from that of its parameters in training on these examples."""
+        return changed
+
     def _logits(self, x: torch.Tensor) -> torch.Tensor:
         logits: torch.Tensor = self.module(x)
         return logits
@@ -189,51 +198,93 @@ class TargetLoss(BatchLoss):
 
 
 class ConditionedLoss(BatchLoss):
-    """The loss by a conditioned recipe. It takes the examples of `prepared`, which hold all that differs by client."""
+    """The loss by a conditioned recipe. What differs by client travels in the examples, so that clients still stack."""
 
-    def __init__(self, module: nn.Module, recipe: Recipe, penalty: Penalty | None) -> None:
+    def __init__(self, module: nn.Module, recipe: Conditioned, penalty: Penalty | None) -> None:
         super().__init__(module, recipe, penalty)
-        self.batch, self.widths = recipe.batch, list[int]()
-        self.whitens = recipe.optimiser == "sgd" and isinstance(module, conditioning.LinearModel)
+        self.recipe, self.widths = recipe, list[int]()
 
     @torch.no_grad()
     def prepared(self, examples: Examples) -> Examples:
-        """The examples, with the offsets of the classes and the whitened row after each feature."""
-        x, y = examples.x, examples.y
-        offsets = conditioning.class_offsets(y, self.module(x[:1]).shape[1]).expand(len(y), -1)
-        parts = [x, offsets]
-        if self.whitens:
-            rows = conditioning.whitened(cast(conditioning.LinearModel, self.module).rows(x), self.batch)
-            parts += [rows[:, :-1], rows[:, -1:]]
+        """The examples, with the offsets of the classes and the parts of `_inputs` in each row."""
+        offsets = conditioning.class_offsets(examples.y, self.module(examples.x[:1]).shape[1])
+        if not self.recipe.cautious:
+            offsets.zero_()
+        parts = [part.expand(len(examples), -1) for part in (offsets, *self._inputs(examples.x))]
         self.widths = [part.shape[1] for part in parts]
-        return Examples(torch.cat(parts, dim=1), y)
+        return Examples(torch.cat(parts, dim=1), examples.y)
+
+    def kept(self, changed: Tensors, examples: Examples) -> Tensors:
+        """The share that caution allows."""
+        share = kept_share(self.recipe, examples)
+        return {name: share * change for name, change in changed.items()} if share < 1 else changed
+
+    def _inputs(self, x: torch.Tensor) -> list[torch.Tensor]:
+        return [x]
+
+    def _of_inputs(self, inputs: list[torch.Tensor]) -> torch.Tensor:
+        return super()._logits(inputs[0])
 
     def _logits(self, x: torch.Tensor) -> torch.Tensor:
-        features, offsets, *whitened = torch.split(x, self.widths, dim=1)
-        logits: torch.Tensor = self.module(features) + offsets
-        if not whitened:
-            return logits
-        steered = cast(conditioning.LinearModel, self.module).of_rows(*whitened)
-        return logits.detach() + (steered - steered.detach())  # the model's value with the whitened gradient
+        offsets, *inputs = torch.split(x, self.widths, dim=1)
+        return self._of_inputs(inputs) + offsets
+
+
+class WhitenedLoss(ConditionedLoss):
+    """The loss of a linear model, with the gradient that it has in whitened coordinates."""
+
+    def _inputs(self, x: torch.Tensor) -> list[torch.Tensor]:
+        rows = conditioning.whitened(cast(conditioning.LinearModel, self.module).rows(x), self.recipe.batch)
+        return [x, rows[:, :-1], rows[:, -1:]]
+
+    def _of_inputs(self, inputs: list[torch.Tensor]) -> torch.Tensor:
+        steered = cast(conditioning.LinearModel, self.module).of_rows(*inputs[1:])
+        return super()._of_inputs(inputs).detach() + (steered - steered.detach())
+
+
+class CentredLoss(ConditionedLoss):
+    """Trains a hidden layer as W (x - m) + b + W0 m, for the client's mean feature m and the incoming weight W0."""
+
+    def kept(self, changed: Tensors, examples: Examples) -> Tensors:
+        """The bias takes up the mean, so that the layer works on raw features again."""
+        weight = changed["hidden.weight"]
+        shift = weight @ examples.x.mean(dim=0).nan_to_num().to(weight.device)
+        return super().kept(changed | {"hidden.bias": changed["hidden.bias"] - shift}, examples)
+
+    def _inputs(self, x: torch.Tensor) -> list[torch.Tensor]:
+        mean = x.mean(dim=0)
+        return [x, x - mean, self.module.get_parameter("hidden.weight") @ mean]
+
+    def _of_inputs(self, inputs: list[torch.Tensor]) -> torch.Tensor:
+        x, centred, of_mean = inputs
+        outputs = self.module.get_submodule("hidden")(centred) + of_mean
+        return cast(conditioning.HiddenLayerModel, self.module).from_hidden(x, outputs)
 
 
 def loss_by(module: nn.Module, recipe: Recipe, penalty: Penalty | None) -> BatchLoss:
-    """The kind of loss that the recipe asks for."""
-    return (ConditionedLoss if isinstance(recipe, Conditioned) else BatchLoss)(module, recipe, penalty)
+    """The kind of loss that the recipe asks for and the model allows."""
+    if not isinstance(recipe, Conditioned):
+        return BatchLoss(module, recipe, penalty)
+    if recipe.optimiser == "sgd" and isinstance(module, conditioning.LinearModel):
+        return WhitenedLoss(module, recipe, penalty)
+    centres = recipe.optimiser != "sgd" and isinstance(module, conditioning.HiddenLayerModel)
+    return (CentredLoss if centres else ConditionedLoss)(module, recipe, penalty)
 
 
 def kept_share(recipe: Recipe, examples: Examples) -> float:
     """The share of its change that a client with these examples keeps."""
-    return conditioning.caution(examples.y) if isinstance(recipe, Conditioned) else 1.0
+    return conditioning.caution(examples.y) if isinstance(recipe, Conditioned) and recipe.cautious else 1.0
 
 
 @contextmanager
-def shortened(module: nn.Module, share: float) -> Iterator[None]:
-    """Keep only this share of what the block changes in the module's parameters."""
-    before = [(p, p.detach().clone()) for p in module.parameters()] if share < 1 else []
-    yield
-    for parameter, start in before:
-        parameter.detach().lerp_(start, 1 - share)
+def _training_on(batch_loss: BatchLoss, examples: Examples) -> Iterator[Examples]:
+    """The prepared examples. After the block the model has only what the loss keeps of its change."""
+    parameters = dict(batch_loss.module.named_parameters()) if isinstance(batch_loss, ConditionedLoss) else {}
+    before = {name: p.detach().clone() for name, p in parameters.items()}
+    yield batch_loss.prepared(examples)
+    changed = {name: p.detach() - before[name] for name, p in parameters.items()}
+    for name, change in batch_loss.kept(changed, examples).items():
+        parameters[name].detach().copy_(before[name] + change)
 
 
 def local_update(client: Client, module: nn.Module, recipe: Recipe, penalty: Penalty | None = None) -> Update:
@@ -271,13 +322,12 @@ def fit(
     optimiser, batch_loss = optimiser or recipe.optimise(module.parameters()), loss_by(module, recipe, penalty)
     losses: list[torch.Tensor] = []
     module.train()
-    with one_thread(), shortened(module, kept_share(recipe, examples)):
-        examples = batch_loss.prepared(examples)
+    with one_thread(), _training_on(batch_loss, examples) as prepared:
         for _ in range(recipe.epochs):
             losses = []
             for chosen in epoch(examples, recipe, generator):
                 optimiser.zero_grad()
-                losses.append(batch_loss.backward(examples.x[chosen], examples.y[chosen]))
+                losses.append(batch_loss.backward(prepared.x[chosen], prepared.y[chosen]))
                 optimiser.step()
     module.eval()
     values = [float(loss) for loss in losses]  # only now: reading one would wait until a GPU has finished the step

@@ -76,6 +76,7 @@ def test_a_private_run_counts_by_class_only_if_asked_or_if_it_began_so() -> None
 
 def test_what_was_stored_or_sent_without_defaults_is_of_release_0_3() -> None:
     stored = experiment().model_dump(mode="json", exclude={"defaults"})
+    assert "defaults" not in Setting(experiment=experiment(defaults="0.3")).model_dump_json()
     assert Experiment.from_stored(stored).defaults == "0.3"
     assert Setting.model_validate_json(json.dumps({"experiment": stored})).experiment.defaults == "0.3"
     assert Setting.model_validate_json(Setting(experiment=experiment()).model_dump_json()).experiment.defaults == "0.4"

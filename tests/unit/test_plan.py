@@ -235,6 +235,7 @@ def test_a_resolved_experiment_reads_as_the_same_experiment(write: Any) -> None:
         ),
         ("name: demo\nmethod: {name: fedclip}\nsites: []\n", "name at least one site"),
         ("name: demo\nmethod: {name: fedclip}\nsites: [a, b, a]\n", "each once"),
+        (MINIMAL + "evaluate: {personal: true, final: false}\n", "set `final: true`"),
         ("", "has no settings"),
         ("- a\n- b\n", "has no settings"),
         ("just text", "has no settings"),

@@ -35,14 +35,18 @@ class AttentionGate(nn.Module):
         logits: torch.Tensor = self.readout(self.attention(x) * x)
         return logits
 
+    def from_hidden(self, x: torch.Tensor, outputs: torch.Tensor) -> torch.Tensor:
+        """As `forward`, if the first layer has these outputs."""
+        logits: torch.Tensor = self.readout(torch.softmax(self.gate(torch.tanh(outputs)), dim=1) * x)
+        return logits
 
-def for_width(recipe: Recipe, setting: Setting) -> Recipe:
-    """The recipe with a lower learning rate for longer features.
 
-    Adam moves every weight by about the learning rate, so the outputs of a wider layer move further. The features'
-    common mean then saturates tanh, and all images get the same gate.
+def for_gate(recipe: Recipe, setting: Setting) -> Recipe:
+    """The recipe on centred features, with a lower learning rate for longer ones.
+
+    Adam moves every weight by about the learning rate, so the outputs of a wider layer move further.
     """
-    return recipe.model_copy(update={"lr": recipe.lr * min(1, WIDTH / setting.dim) ** 1.5})
+    return recipe.conditioned(lr=recipe.lr * min(1, WIDTH / setting.dim), cautious=False)
 
 
 class Gate:
@@ -63,5 +67,5 @@ class Gate:
         return AttentionGate(setting.texts, setting.scale, generator)
 
     def recipe(self, asked: Recipe, setting: Setting) -> Recipe:
-        """With `auto_steps`, the learning rate follows the length of the features."""
-        return for_width(asked, setting) if asked.is_automatic(setting.experiment) else asked
+        """With `auto_steps`, the features are centred, and the learning rate follows their length."""
+        return for_gate(asked, setting) if asked.is_automatic(setting.experiment) else asked

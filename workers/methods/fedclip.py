@@ -7,7 +7,7 @@ from pydantic import NonNegativeFloat, PositiveFloat, PositiveInt
 from torch import nn
 
 from quorate.schemas.objective import OBJECTIVES
-from quorate.workers.adapters.gate import AttentionGate, for_width
+from quorate.workers.adapters.gate import AttentionGate, for_gate
 from quorate.workers.local import Fit, LocalMethod
 from quorate.workers.method import Traits
 from quorate.workers.setting import Setting
@@ -92,5 +92,5 @@ class FedClip(LocalMethod):
 
     def local(self, setting: Setting, group: str, incoming: Tensors) -> Fit:
         """Train the incoming gate by the recipe."""
-        recipe = for_width(self.recipe, setting) if self.params.is_automatic(setting.experiment) else self.recipe
+        recipe = for_gate(self.recipe, setting) if self.params.is_automatic(setting.experiment) else self.recipe
         return Fit(self.restore(setting, group, incoming), recipe)

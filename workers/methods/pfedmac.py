@@ -110,7 +110,7 @@ class PFedMac(LocalTraining):
         model = self.restore(setting, client.group, client.incoming)
         before = max(distance(t, origin) for t in (client.incoming, client.private or client.incoming))
         order, losses = client.generator(purpose), list[torch.Tensor]()
-        batch_loss = loss_by(model, recipe, None)
+        batch_loss = loss_by(model, recipe.model_copy(update={"optimiser": "sgd"}), None)
         data = batch_loss.prepared(client.train)
 
         def on_batch(chosen: torch.Tensor) -> Callable[[], None]:
