@@ -13,7 +13,8 @@ def section(found: Scores) -> str:
     """The accuracies of the methods, and their differences."""
     return f"""## Accuracy on icons
 
-`experiments/demo.yaml` with the options below: icons by 12 design teams, each an owner with 66 to 310 training images
+`experiments/demo.yaml` with `defaults: 0.3` and the options below:
+icons by 12 design teams, each an owner with 66 to 310 training images
 of up to 77 things, and emoji that nobody trains on; the bundled CLIP `small`. The table shows the mean ± half of the
 95 % interval over the seeds {SEEDS[0]} to {SEEDS[-1]}, in percent. *mean* and *worst* are over the owners' test splits.
 

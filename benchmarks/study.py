@@ -32,6 +32,7 @@ Each study compares a method with FedAvg and with the method itself without one 
 METHOD=x` (`python -m benchmarks.study`) measures it and writes its section, whatever the result. Figures are means ±
 half of the 95 % interval over five seeds (Student t), 0 to 4 unless others are named. Differences are paired by seed.
 An interval without 0 is significant at 95 %, not corrected for the number of comparisons.
+All runs have `defaults: 0.3`, so the methods train without `auto_steps`.
 """
 
 Arm = Callable[[int, Path], dict[str, float]]

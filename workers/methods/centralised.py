@@ -15,8 +15,7 @@ class Centralised(LocalTraining):
 
     when = (
         "To measure what is lost because the images stay with their owners; in a simulation only. Try `quorate run "
-        "experiments/demo.yaml --set 'method={name: centralised}' --set rounds.in_flight=1 --set rounds.quorum=1 "
-        "--set rounds.floor=1`."
+        "demo --set method=centralised`."
     )
     costs = "One training on all images per version; versions cannot be trained in parallel."
     sends = "Up and down: the adapter. The worker reads the images of all owners."

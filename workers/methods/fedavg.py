@@ -13,8 +13,8 @@ class FedAvg(LocalTraining):
 
     when = (
         "Owners have many images of each class, or you need the baseline of other methods. It trains a linear head on "
-        "cached features in seconds. With two images of each class the head stays at zero-shot (docs/benchmarks.md): "
-        "choose `fedclip` or `gda` then. Try `quorate run experiments/demo.yaml --set 'method={name: fedavg}'`."
+        "cached features in seconds. With two images of each class it gains little: choose `fedclip` or `gda` then. "
+        "Try `quorate run demo --set method=fedavg`."
     )
     costs = (
         "One local training per update. On domains that no client trains on, the accuracy may fall below zero-shot: "
@@ -27,6 +27,7 @@ class FedAvg(LocalTraining):
     deviations = (
         "clients train an adapter on a frozen CLIP instead of a whole network, unless the adapter is `tower`",
         "adapters other than the linear head are trained with AdamW instead of SGD",
+        "with `auto_steps` each client whitens the gradients of the linear head by its own features",
     )
     traits = Traits(objectives=OBJECTIVES)
 

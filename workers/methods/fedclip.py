@@ -37,14 +37,14 @@ class FedClip(LocalMethod):
     Preset `paper` follows the released code: Adam with learning rate 5e-5 and L2 0.2, reset in each round, the
     contrastive loss over pairs of image and prompt, one epoch with batches of 32, equal weights. On the demo's data
     both codes have the same accuracy after each of 20 rounds (`python -m benchmarks.released_fedclip`). Preset
-    `default` uses AdamW with cross-entropy over the classes, and weights clients by images; docs/benchmarks.md says how
-    it was chosen.
+    `default` uses AdamW with cross-entropy over the classes, and weights clients by images. It trains on centred
+    features, and lowers the learning rate in proportion for features of more than 256 numbers.
     """
 
     when = (
         "Owners have few images of each class, and zero-shot must stay as good on domains that no client trains on. On "
-        "the demo it gains seven points, where a linear head gains nothing (docs/benchmarks.md); `epochs: 5` is worth "
-        "its time there. Try `quorate run experiments/demo.yaml`."
+        "the demo it gains more than a linear head; `epochs: 5` is worth its time there. Try `quorate run "
+        "experiments/demo.yaml`."
     )
     costs = "One local training per update, on cached features."
     sends = "Up and down: the gate, two D x D layers for features of length D; many times a linear head of few classes."

@@ -46,6 +46,7 @@ class FedIns(LocalMethod):
     )
     paper = "Feng et al., Towards Instance-adaptive Inference for Federated Learning, arXiv 2308.06051"
     deviations = (
+        "with `auto_steps` a client with few images of many classes takes shorter steps and offsets its class counts",
         "by default one scale and shift acts on CLIP's feature; `inside: true` adds those in the image tower",
         "inside the tower there is none between the projection of queries, keys and values and the attention",
         "the heads start from the class texts, so that version 0 is close to zero-shot",

@@ -17,7 +17,7 @@ from quorate.workers.methods._local import AdapterChoice, LocalTraining, Trainin
 from quorate.workers.optimiser import Sgd
 from quorate.workers.setting import Setting
 from quorate.workers.tensors import Tensors
-from quorate.workers.training import AutoSteps, Decay, accuracy, fit, make_update
+from quorate.workers.training import AutoSteps, Decay, accuracy, fit, kept_share, make_update
 
 FIRST, SECOND = "first_moment.", "second_moment."
 """The model holds the moments of each parameter under its name with these prefixes."""
@@ -77,6 +77,7 @@ class FedLalr(LocalTraining):
         "arXiv 2309.09719"
     )
     deviations = (
+        "with `auto_steps` a client with few images of many classes takes shorter steps and offsets its class counts",
         "clients train an adapter on a frozen CLIP instead of a whole network, unless the adapter is `tower`",
         "the algorithm follows a third party's implementation that cites the paper's algorithm 1",
         "v^ stays above the square of m / c, where c is the largest m / sqrt(v^) that AMSGrad can reach. This changes "
@@ -133,13 +134,14 @@ class FedLalr(LocalTraining):
         optimiser = self._optimiser(module, client.incoming)
         cautious = self.traits.cached and self.params.is_automatic(client.setting.experiment)
         recipe = self.recipe.conditioned() if cautious else self.recipe
+        optimiser.lr *= kept_share(recipe, client.train)  # AMSGrad's steps are long however little there is to learn
         loss = fit(module, client.train, recipe, client.generator("batches"), optimiser=optimiser)
         after = module.state_dict()
         after |= {FIRST + name: m for name, m in zip(names, optimiser.first, strict=True)}
         after |= {SECOND + name: v for name, v in zip(names, optimiser.second, strict=True)}
         changed = {name: (after[name] - t).detach() for name, t in client.incoming.items()}
         update = make_update(client, self.recipe, changed, loss=loss, validation=validation)
-        rate = self.params.lr / torch.cat([v.reshape(-1) for v in optimiser.second]).mean().sqrt()
+        rate = optimiser.lr / torch.cat([v.reshape(-1) for v in optimiser.second]).mean().sqrt()
         return replace(update, metrics=update.metrics | {"rate": float(rate)})
 
     def _optimiser(self, module: nn.Module, incoming: Tensors) -> AmsGrad:

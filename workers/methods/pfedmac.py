@@ -36,8 +36,7 @@ class PFedMac(LocalTraining):
         "Each owner has few classes and wants a model for its own images, but there must be a shared one, too. In "
         "Quorate's study the personal models were 10 points above `fedavg` and 4 below `local_only`, which shares "
         "nothing. On planted data, where owners had too few images to learn alone, they were above both "
-        "(docs/studies.md). Where owners have few images of many classes, as in the demo, it gains nothing over "
-        "`fedavg`. Try `quorate run experiments/pfedmac.yaml`."
+        "(docs/studies.md). Try `quorate run experiments/pfedmac.yaml`."
     )
     costs = "`outer_steps` times `inner_steps` steps per update. Each client keeps its model as private state."
     sends = (

@@ -19,15 +19,16 @@ class Ridge(SumOfMoments):
 
     With a row z = (f / |f|, 1) for each image and one-hot labels Y, a client sends Z^T Z and Z^T Y, each float64 as two
     float32. The server adds those of each client once and solves (Z^T Z + lambda I) W = Z^T Y + lambda W0, where W0 are
-    the class texts. The order of a sum does not matter, so an owner that answers late contributes as much as in time.
+    the class texts if a `penalty` is given, and else 0.
+
+    The order of a sum does not matter, so an owner that answers late contributes as much as in time.
     The moments of few images reveal much about them.
     """
 
     when = (
         "The owners together have at least some dozens of images of each class, and the result must not depend on "
-        "chance or on when clients answer. It needs one round and no learning rate. With fewer images choose `gda`: on "
-        "the demo, which has some twenty of each class, `ridge` falls far below zero-shot (docs/benchmarks.md). Try "
-        "`quorate run experiments/ridge.yaml`."
+        "chance or on when clients answer. It needs one round and no learning rate. With fewer images `gda` gains "
+        "more. Try `quorate run experiments/ridge.yaml`."
     )
     costs = (
         "Clients: one pass over their features. The orchestrator: one sum of moments, and one linear system per "
@@ -43,7 +44,7 @@ class Ridge(SumOfMoments):
     )
     deviations = (
         "moments are added; the paper merges the clients' solutions pair by pair. Both give the joint solution",
-        "the penalty pulls the head towards the class texts instead of towards zero, so version 0 is zero-shot",
+        "zero-shot is added to the head; a given `penalty` pulls the head towards the class texts instead",
         "features are normalised, and there is an intercept",
     )
 

@@ -39,9 +39,9 @@ class ZooPFL(Method):
     """
 
     when = (
-        "The model can only be queried, such as a service. Try `epochs: 0` first: on real pictures the output map "
-        "alone was as good, with 2 % of the queries. Changing the inputs helped where each owner's were shifted. The "
-        "map unlearns classes that a client has no training images of; if it needs those, set `map_epochs: 0` "
+        "The model can only be queried, such as a service. Try `epochs: 0` first: on icons the output map alone was as "
+        "good, with 2 % of the queries. Changing the inputs helped where each owner's were shifted. The map can "
+        "unlearn classes that a client has no training images of; if it needs those, set `map_epochs: 0` "
         "(docs/studies.md)."
     )
     costs = (
@@ -54,6 +54,7 @@ class ZooPFL(Method):
     )
     paper = "Lu et al., ZooPFL: Exploring Black-box Foundation Models for Personalized FL, arXiv 2310.05143"
     deviations = (
+        "with `auto_steps` a client with few images of many classes takes shorter steps and offsets its class counts",
         "only abstract and introduction were at hand: the stages and what is shared are from memory, the estimators "
         "follow ZO-AE-DS (Zhang et al., ICLR 2022), and the defaults are ours",
         "the auto-encoder is linear with tied weights, and sees images at 16 x 16 pixels",

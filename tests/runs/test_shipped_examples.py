@@ -1,0 +1,45 @@
+"""Every experiment that comes with Quorate runs for one version with its own data, partition, method and rounds.
+
+A toy backbone saves the time to encode the images.
+"""
+
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+import quorate
+from quorate.orchestrator.api.functions import read
+from quorate.orchestrator.experiment.shipped import shipped_files
+from quorate.schemas.experiment import Data
+from tests.toys import paint, parquet
+
+SHORTER = {"tripleplay": {"generator_steps": 1, "epochs": 1}}
+
+
+@pytest.fixture(scope="module", autouse=True)
+def shared_cache(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("QUORATE_CACHE", str(tmp_path_factory.mktemp("cache")))
+        yield
+
+
+def stand_in(data: Data, folder: Path) -> dict[str, Any]:
+    """Parameters that replace a published data set with a few painted images in the same domains."""
+    if data.name == "huggingface":
+        images = paint(folder / "images", domains=("art_painting", "cartoon", "photo", "sketch"))
+        return {"name": None, "folder": parquet(images, folder / "parquet"), "domain": data.params["domain"]}
+    return {"root": paint(folder / "images", domains=tuple(data.params["domains"])), "expect": None, "classes": {}}
+
+
+@pytest.mark.parametrize("name", shipped_files())
+def test_it_runs(name: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    data = read(name, None, {}).data
+    changes: dict[str, Any] = {"rounds": {"versions": 1}, "evaluate": {"final": False}}
+    if data.name in ("folder", "huggingface"):  # their images are downloads
+        changes["data"] = {"params": stand_in(data, tmp_path)}
+    if name in SHORTER:
+        changes["method"] = {"params": SHORTER[name]}
+    assert quorate.run(name, verbose=False, model="tests.toys:ToyBackbone", **changes).details.version == 1
