@@ -17,9 +17,6 @@ from quorate.schemas.errors import CodecError
 Tensors = dict[str, torch.Tensor]
 """Tensors by name."""
 
-FOR_SERVER = "server."
-"""The prefix of tensors that version 0 only brings to the server half. They are no part of the model."""
-
 
 def generator(seed: int, *purpose: str | int) -> torch.Generator:
     """A CPU generator that depends only on its arguments, e.g. `generator(seed, base, client, "train")`."""

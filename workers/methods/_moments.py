@@ -9,17 +9,17 @@ from torch.nn import functional
 
 from quorate.schemas.messages import ALL
 from quorate.workers.adapters.linear import LinearHead
-from quorate.workers.method import Client, Examples, Method, State, Traits, Update
+from quorate.workers.method import SOLVER, Client, Examples, Method, State, Traits, Update
 from quorate.workers.orchestrator_plugins import Aggregator, Fold
 from quorate.workers.setting import Setting
-from quorate.workers.tensors import FOR_SERVER, Tensors
+from quorate.workers.tensors import Tensors
 from quorate.workers.training import accuracy
 
 HIGH, LOW = "moments.high", "moments.low"
 SUM, START, COUNTED = "sum", "start", "counted/"
 """Server tensors: the sum of moments, the head of version 0, and an empty tensor for each client in the sum."""
 
-PRIOR = FOR_SERVER + "prior"
+PRIOR = SOLVER + "prior"
 """The logits of zero-shot as a head (K, D + 1). If the server is to weigh them, version 0 brings them to it."""
 
 MAX_IMAGES, TOLERANCE = 1e12, 1 + 1e-6
