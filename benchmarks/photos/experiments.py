@@ -7,6 +7,8 @@ from itertools import product
 from pathlib import Path
 from typing import Any
 
+import torch
+
 import quorate
 from quorate.orchestrator.api.functions import read
 from quorate.orchestrator.experiment.plugin_list import FAMILIES
@@ -58,9 +60,10 @@ def methods(sets: Sequence[Path]) -> Iterator[Cell]:
     """A method that needs public images gets those of the set before, so that it sees no test image."""
     for name, (i, folder) in product(plugins.names(FAMILIES["method"]), enumerate(sets)):
         changes: Changes = {"method": name, "evaluate": LAST_ONLY}
-        if plugins.load(FAMILIES["method"], Choice(name=name)).traits.needs_public:
-            if len(sets) == 1:
-                continue
+        method = plugins.load(FAMILIES["method"], Choice(name=name))
+        if (method.learns_words and not torch.cuda.is_available()) or (method.traits.needs_public and len(sets) == 1):
+            continue
+        if method.traits.needs_public:
             changes["public"] = {"name": "folder", "params": {"root": sets[i - 1]}}
         yield Cell(name, folder.name, read(_proposed(folder), None, changes))
 

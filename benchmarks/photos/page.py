@@ -25,6 +25,7 @@ RECOMMENDED = f"""\
 ## The recommended method
 
 Means of {experiments.SEEDS} seeds. *Personal* is the joint model after each owner has adapted it (`evaluate.personal`).
+Personal models and the report's *alone* are fitted again with the validation images; the other rows are not.
 """
 
 CONDITIONS = f"""\
@@ -45,7 +46,8 @@ METHODS = """\
 ## All methods
 
 Only the word after `method:` changes. Seed 0, without `evaluate.personal`. A method that needs public images gets those
-of another set, which is a poor choice for distillation.
+of another set, which is a poor choice for distillation. `promptfl` is measured only on a GPU, because each of its steps
+passes through the text tower.
 """
 
 PAPER = """\
