@@ -182,7 +182,7 @@ class BatchLoss(nn.Module):
             if self.penalty is not None:  # it may be a mean over the images of the last pass
                 penalty = self.penalty(self.module) * len(part) / len(x)
                 total, loss = total + penalty, loss + penalty.detach()
-            total.backward()
+            torch.autograd.backward(total)
         return loss.detach()
 
 
