@@ -16,16 +16,19 @@ from quorate.orchestrator.api.hints import python_hints
 from quorate.orchestrator.api.result import Result
 from quorate.orchestrator.api.starting_message import print_starting
 from quorate.orchestrator.experiment.shipped import shipped
+from quorate.orchestrator.formatting import print_error
 from quorate.orchestrator.storage import run_folder
 from quorate.orchestrator.storage.journal import read_journal
 from quorate.schemas.errors import Cancelled, ConfigError, RunFailed
-from quorate.schemas.experiment import Experiment
+from quorate.schemas.experiment import Experiment, Model
 
 if TYPE_CHECKING:
     from quorate.orchestrator.api.progress import Progress
 
 Source = str | Path | Mapping[str, Any] | Experiment
 """An experiment: a YAML file, the same as a dict, or an Experiment."""
+
+FEDCLIP_PARAMS = {"preset", "optimiser", "lr", "weight_decay", "loss", "batch", "epochs", "weight"}
 
 
 def init(images: str | Path) -> dict[str, Any]:
@@ -37,7 +40,9 @@ def init(images: str | Path) -> dict[str, Any]:
     from quorate.orchestrator.api.new_experiment import propose, run_name  # noqa: PLC0415
 
     folder = Path(os.path.expanduser(images)).absolute()
-    return dict(yaml.safe_load(propose(folder, str(folder), run_name(folder), settings.read().cache).text))
+    values = yaml.safe_load(propose(folder, str(folder), run_name(folder), settings.read().cache).text)
+    backbone = Model.model_validate(values["model"]["backbone"]).backbone.model_dump(exclude_defaults=True)
+    return dict(values, model={"backbone": backbone}, method={"name": values["method"]})
 
 
 @python_hints()
@@ -155,7 +160,17 @@ def read(experiment: Source, name: str | None, changes: Mapping[str, Any]) -> Ex
         values = experiment.model_dump(exclude_unset=True) if isinstance(experiment, Experiment) else experiment
         document = Document({"name": name or "run", **_plain(values)}, "the argument")
     document.change(_plain(changes))
+    if path is None and "method" not in document.changed():
+        _keep_fedclip(document)
     return parse_experiment(document, folder)
+
+
+def _keep_fedclip(document: Document) -> None:
+    """Keep programs working that add parameters of `fedclip` to the dict of `init`, which named it up to 0.3."""
+    match document.values.get("method"):
+        case {"name": "logistic", "params": {**params}} if params and params.keys() <= FEDCLIP_PARAMS:
+            print_error(f"warning: logistic has no {min(map(str, params))}, so this run uses fedclip (name the method)")
+            document.change({"method": {"name": "fedclip", "params": params}})
 
 
 def _path(experiment: Source) -> Path | None:

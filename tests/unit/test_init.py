@@ -8,6 +8,7 @@ from click.testing import CliRunner
 from PIL import Image, ImageDraw
 
 import quorate
+from quorate.orchestrator.api.functions import read
 from quorate.orchestrator.cli.init import init
 from quorate.orchestrator.experiment.loader import plan, read_experiment
 from quorate.schemas.errors import ConfigError, DataError
@@ -38,6 +39,16 @@ def test_each_domain_is_an_owner_and_the_file_runs(folder: Path) -> None:
     assert [row["client"] for row in result.clients] == ["flat-0", "noisy-0", "striped-0"]
     with pytest.raises(ConfigError, match="exists already"):
         made("my images")
+
+
+def test_a_program_that_adds_parameters_of_fedclip_still_gets_fedclip(folder: Path, capsys) -> None:
+    proposed = quorate.init(paint(folder / "images"))
+    assert proposed["method"] == {"name": "logistic"} and proposed["model"]["backbone"]["name"] == "open_clip"
+    method = read(proposed, None, {"method": {"params": {"epochs": 5}}}).method
+    assert (method.name, method.params) == ("fedclip", {"epochs": 5})
+    assert "uses fedclip" in capsys.readouterr().err
+    with pytest.raises(ConfigError, match="unknown key 'epochs'"):
+        read(proposed, None, {"method": {"name": "logistic", "params": {"epochs": 5}}})
 
 
 def test_the_backbone_fits_the_images_and_the_words(folder: Path) -> None:
@@ -78,7 +89,7 @@ def test_one_owner_without_icons_needs_a_published_model(
         for name in ("cat", "dog"):
             (folder / "all" / owner / name).mkdir(parents=True)
             image.save(folder / "all" / owner / name / "0.png")
-    assert (quorate.init("all")["model"]["backbone"] == "small") == is_icon
+    assert (quorate.init("all")["model"]["backbone"] == {"name": "small"}) == is_icon
 
 
 def test_an_experiment_without_a_backbone_is_warned_of(folder: Path) -> None:
