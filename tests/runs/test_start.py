@@ -75,7 +75,7 @@ def test_classes_that_the_backbone_reads_alike_end_the_run_before_anybody_trains
     root = paint(tmp_path / "images")
     for folder in root.glob("*/*"):
         folder.rename(folder.with_name({"amber": "cat", "blue": "dog", "green": "cow"}[folder.name]))
-    tiny = small(root).model_copy(update={"model": Model()})
+    tiny = small(root).model_copy(update={"model": Model(backbone=Choice(name="tiny"))})
     report = run(tiny, tmp_path).report
     assert (report.status, report.version) == ("failed", 0)
     assert "the classes 'cat', 'cow' and 'dog' look the same to the CLIP tiny" in report.reason

@@ -23,7 +23,7 @@ from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Setting
 from quorate.schemas.messages import ALL, VISITORS
 from quorate.workers.adapter_file import Adapter, flatten_groups
-from quorate.workers.method import Method, State
+from quorate.workers.method import SOLVER, Method, State
 from quorate.workers.plugins import load, names
 from quorate.workers.tensors import Tensors, fingerprint
 from tests.runs import here
@@ -193,7 +193,8 @@ def started(
 def test_every_method_goes_on_from_its_own_model(name: str) -> None:
     method: Method = load("quorate.workers.methods", Choice(name=name))
     models = {g: {k: t + 1 for k, t in model.items()} for g, model in method.init(OF).tensors.items()}
-    assert fingerprint(flatten_groups(started(method, models).tensors)) == fingerprint(flatten_groups(models))
+    fresh = {k: t for k, t in flatten_groups(method.init(OF).tensors).items() if k.startswith(SOLVER)}
+    assert fingerprint(flatten_groups(started(method, models).tensors)) == fingerprint(flatten_groups(models) | fresh)
     fewer = replace(OF, classes=OF.classes[1:], texts=OF.texts[1:])
     for group, model in started(method, method.init(fewer).tensors, classes=fewer.classes).tensors.items():
         assert {k: t.shape for k, t in model.items()} == {k: t.shape for k, t in models[group].items()}

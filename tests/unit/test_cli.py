@@ -359,6 +359,7 @@ def test_a_run_leaves_a_folder_that_report_and_runs_show_again(quorate: Quorate,
         "experiment.yaml",
         "journal.jsonl",
         "report.json",
+        "split.json",
         "adapter.safetensors",
         "best.safetensors",
     }

@@ -15,7 +15,7 @@ class Centralised(LocalTraining):
 
     when = (
         "To measure what is lost because the images stay with their owners; in a simulation only. Try `quorate run "
-        "demo --set method=centralised`."
+        "experiments/demo.yaml --set method=centralised`."
     )
     costs = "One training on all images per version; versions cannot be trained in parallel."
     sends = "Up and down: the adapter. The worker reads the images of all owners."

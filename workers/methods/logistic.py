@@ -139,7 +139,7 @@ class Logistic(Method):
         """Move the targets one step, score the candidates, and send how the client's sums have changed."""
         heads, weights = self._candidates(client), client.incoming["solver.class_weights"]
         kept = client.private or _empty_state(client.train, heads)
-        places, examples = _recognised(kept[MARKS], client.train)
+        places, examples = _recognised(client.private.get(MARKS), client.train)
         rows, before = _rows(examples), kept[TARGETS][places]
         logits = _logits(rows, heads)
         after = self._step(before if client.private else logits, logits, examples.y, weights)
@@ -285,11 +285,11 @@ def _marks(examples: Examples) -> torch.Tensor:
     return torch.cat([functional.normalize(examples.x[:, :MARK_LENGTH], dim=1), examples.y[:, None]], dim=1)
 
 
-def _recognised(marks: torch.Tensor, examples: Examples) -> tuple[torch.Tensor, Examples]:
-    """The places of the marks whose images are still there, and these images. Others are not in the sum Z^T Z."""
+def _recognised(marks: torch.Tensor | None, examples: Examples) -> tuple[torch.Tensor, Examples]:
+    """The places of the marks whose images are still there, and these images. Without marks, all images."""
     present = _marks(examples)
-    if marks.shape == present.shape and bool(((marks - present).norm(dim=1) <= MARK_TOLERANCE).all()):
-        return torch.arange(len(marks)).to(marks.device), examples
+    if marks is None or (marks.shape == present.shape and (marks - present).norm(dim=1).max() <= MARK_TOLERANCE):
+        return torch.arange(len(present)).to(present.device), examples
     from scipy.spatial import KDTree  # noqa: PLC0415  (slow to import, and rarely needed)
 
     _, found = KDTree(present.cpu().numpy()).query(marks.cpu().numpy(), distance_upper_bound=MARK_TOLERANCE)
