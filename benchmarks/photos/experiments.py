@@ -58,7 +58,8 @@ def conditions(sets: Sequence[Path]) -> Iterator[Cell]:
 
 def methods(sets: Sequence[Path]) -> Iterator[Cell]:
     """A method that needs public images gets those of the set before, so that it sees no test image."""
-    for name, (i, folder) in product(plugins.names(FAMILIES["method"]), enumerate(sets)):
+    others = [name for name in plugins.names(FAMILIES["method"]) if name != "logistic"]  # `recommended` runs that
+    for name, (i, folder) in product(others, enumerate(sets)):
         changes: Changes = {"method": name, "evaluate": LAST_ONLY}
         method = plugins.load(FAMILIES["method"], Choice(name=name))
         if (method.learns_words and not torch.cuda.is_available()) or (method.traits.needs_public and len(sets) == 1):

@@ -128,10 +128,11 @@ def _recommended(found: Table) -> Rows:
 
 
 def _methods(found: Table, main: Table | None) -> Rows:
-    """The baselines, and then the methods from best to worst."""
-    rows = {"pooled": found.means("logistic", "pooled")}
+    """The baselines and the recommended method, and then the others from best to worst."""
+    rows = {"pooled": found.means(found.rows[0], "pooled")}
     if main:
         rows["alone"] = main.first_seeds(1).means("logistic", "alone")
+        rows["`logistic`"] = main.first_seeds(1).means("logistic", "joint")
     ranked = sorted(found.rows, key=lambda row: -found.means(row, "joint")[-1])
     return rows | {f"`{row}`": found.means(row, "joint") for row in ranked}
 

@@ -86,10 +86,10 @@ class ProtectedRounds:
         return replace(merged, server=merged.server | changed)
 
     def _widened(self, form: Tensors) -> Tensors:
-        """The form under the masks, where each number of an incremental update has two parts."""
+        """The form under the masks, where each number of an incremental update has several digits."""
         if not self.plan.method.traits.incremental:
             return form
-        return {name: t.expand(2, *t.shape) for name, t in form.items()}
+        return {name: t.expand(len(fixed_point.PLACES), *t.shape) for name, t in form.items()}
 
     def _step(self, mean: Tensors, counted: list[Accepted]) -> Tensors:
         """What the method merges. Single updates cannot be discounted, so the step gets the mean of their discounts."""

@@ -14,6 +14,7 @@ from quorate.workers.tensors import generator
 from quorate.workers.training import accuracy
 from tests import toys
 
+ONE = {"penalties": [0.3], "whitened_penalties": [], "priors": [0]}
 DIM, CLASSES = 48, 4
 CENTRES = torch.randn(CLASSES, DIM, generator=generator(0)) * 0.3
 CENTRES -= CENTRES.mean(dim=1, keepdim=True)
@@ -85,7 +86,7 @@ def test_it_ends_at_the_pooled_logistic_regression_of_scikit_learn(class_weight)
     inverse_penalty = 1 / (0.3 * float(unit.var(dim=0, correction=0).sum()))
     pooled = LogisticRegression(C=inverse_penalty, class_weight=class_weight, tol=1e-8, max_iter=5000)
     expected = pooled.fit(unit.numpy(), train.y.numpy()).predict_proba(functional.normalize(test.x).numpy())
-    model = Federation(train, penalties=[0.3], priors=[0], class_weight=class_weight).run()
+    model = Federation(train, class_weight=class_weight, **ONE).run()
     assert abs(model(test.x).softmax(dim=1).numpy() - expected).max() < 0.01
 
 
@@ -94,7 +95,7 @@ def test_the_result_does_not_depend_on_who_owns_which_image():
 
 
 def test_owners_that_are_away_in_turn_lead_to_the_same_head():
-    always, in_turn = (Federation(drawn(300, 2), penalties=[0.3], priors=[0]) for _ in range(2))
+    always, in_turn = (Federation(drawn(300, 2), **ONE) for _ in range(2))
     assert distance(always.run(), in_turn.run(is_away=lambda owner, version: owner == version % 4)) < 0.02
 
 
@@ -102,23 +103,33 @@ def test_owners_that_are_away_in_turn_lead_to_the_same_head():
 def test_validation_keeps_class_texts_that_are_right_and_drops_others(texts, prior):
     federation = Federation(drawn(24, 2), texts=texts, priors=[1 - prior, prior])
     federation.run()
-    assert federation.tensors["solver.chosen"][1] == prior
+    assert federation.tensors["solver.chosen"][2] == prior
 
 
 def test_validation_chooses_a_strong_penalty_for_random_labels():
-    federation = Federation(replace(drawn(200, 2), y=drawn(200, 5).y))
+    federation = Federation(replace(drawn(200, 2), y=drawn(200, 5).y), whitened_penalties=[])
     federation.run()
     assert float(federation.tensors["solver.chosen"][0]) == pytest.approx(max(federation.method.params.penalties))
+
+
+def test_the_whitened_penalty_wins_if_classes_differ_where_features_vary_little():
+    def faint(count, seed):
+        examples, loud = drawn(count, seed), torch.randn(count, 8, generator=generator(seed, "loud"))
+        return Examples(torch.cat([3 + loud, (examples.x[:, 8:] - 3) / 600], dim=1), examples.y)
+
+    federation = Federation(faint(100, 2), val=faint(400, 9))
+    assert accuracy(federation.run(), faint(500, 3)) > 0.5
+    assert federation.tensors["solver.chosen"][1] == 10
 
 
 def test_without_validation_images_the_first_candidate_learns():
     federation = Federation(drawn(600, 2), val=rows(drawn(1, 0), slice(0)))
     assert accuracy(federation.run(), drawn(500, 3)) > 0.7
-    assert federation.tensors["solver.chosen"].tolist() == pytest.approx(federation.method.grid[0])
+    assert federation.tensors["solver.chosen"].tolist() == pytest.approx([0.03, 0, 0.5])
 
 
 def test_images_that_are_deleted_added_or_reordered_do_not_spoil_the_sums():
-    same, changed = (Federation(drawn(300, 2), penalties=[0.3], priors=[0]) for _ in range(2))
+    same, changed = (Federation(drawn(300, 2), **ONE) for _ in range(2))
     changed.run(15)
     old, new = changed.train[0], drawn(30, 7)
     changed.train[0] = Examples(torch.cat([new.x, old.x[5:].flip(0).half()]), torch.cat([new.y, old.y[5:].flip(0)]))

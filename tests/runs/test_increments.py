@@ -87,12 +87,12 @@ def test_masks_do_not_change_the_candidates(images, tmp_path):
     )
 
 
-def test_two_parts_carry_the_sums_of_one_image_and_of_a_million():
+def test_digits_carry_the_sums_of_one_image_and_of_a_million():
     values = torch.tensor([1e-4, -0.3, 12.5, -8e6], dtype=torch.float64)
     parts = fixed_point.split(values, 8.0)
     assert parts.abs().max() <= 8
     words = fixed_point.quantise(parts, 8.0)
-    torch.testing.assert_close(fixed_point.join(fixed_point.dequantise(3 * words, 8.0)), 3 * values, atol=2e-5, rtol=0)
+    torch.testing.assert_close(fixed_point.join(fixed_point.dequantise(3 * words, 8.0)), 3 * values, atol=1e-10, rtol=0)
 
 
 def test_with_masks_version_1_waits_for_all_and_later_ones_close_at_quorum(images, tmp_path):

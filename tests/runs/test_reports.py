@@ -44,7 +44,7 @@ def plain(images):
 @pytest.fixture(scope="module")
 def private(images):
     made = small(images, privacy=PRIVACY, secure_aggregation=True, rounds={**SYNC, "versions": 9})
-    return quorate.run(made, name="private", verbose=False)
+    return quorate.run(made, name="private", evaluate={"per_class": True}, verbose=False)
 
 
 def command(*words):

@@ -8,7 +8,7 @@ Steps belong to images, so it does not matter who owns which. The targets of a c
 """
 
 from collections.abc import Mapping
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from itertools import product
 from typing import Annotated, Literal
 
@@ -47,14 +47,37 @@ MARK_LENGTH, MARK_TOLERANCE = 32, 0.02
 
 MAX_SUM = 1e12
 MIN_VARIANCE = 1e-4
+ROUNDING = 1.2e-7
+"""How far float32 can move an eigenvalue of Z^T Z, per image. With a smaller penalty the steps could diverge."""
 
 log = structlog.get_logger()
+
+
+@dataclass(frozen=True)
+class Penalty:
+    """plain: on the squared weights, times the features' total variance. whitened: on the variance of the logits."""
+
+    plain: float = 3e-5
+    whitened: float = 0.0
+
+    @property
+    def rho(self) -> float:
+        """ADMM's weight, which only affects its speed. With these values 20 rounds suffice."""
+        return 0.04 if self.whitened else float(0.1 * self.plain**0.3)
+
+    def matrix(self, gram: torch.Tensor) -> torch.Tensor:
+        """The P of the penalty w P w, (D + 1, D + 1), which leaves the bias free."""
+        images = gram[-1, -1]
+        mean = gram[-1, :-1] / images
+        covariance = gram[:-1, :-1] / images - torch.outer(mean, mean)
+        ridge = self.plain * covariance.trace().clamp(min=MIN_VARIANCE) + self.rho * ROUNDING * images
+        return functional.pad(self.whitened * covariance + torch.diag(ridge.expand(len(mean))), (0, 1, 0, 1))
 
 
 class HeadWithCandidates(LinearHead):
     """The chosen head, and under `solver` what only training needs.
 
-    candidates: (K, C, D + 1), heads with the bias last, in units of the logits. chosen: the penalty and the prior of
+    candidates: (K, C, D + 1), heads with the bias last, in units of the logits. chosen: both penalties and the prior of
     the head. class_weights: (K,), of an image in the loss. logit_scale: the backbone's, for the server.
     """
 
@@ -62,7 +85,7 @@ class HeadWithCandidates(LinearHead):
         super().__init__(texts, scale)
         self.solver = nn.Module()
         self.solver.register_buffer("candidates", torch.zeros(len(texts), count, texts.shape[1] + 1))
-        self.solver.register_buffer("chosen", torch.zeros(2))
+        self.solver.register_buffer("chosen", torch.zeros(3))
         self.solver.register_buffer("class_weights", torch.ones(len(texts)))
         self.solver.register_buffer("logit_scale", torch.tensor([scale]))
 
@@ -105,6 +128,7 @@ class Logistic(Method):
         """The candidates. Without validation images the first penalty and the first prior are used.
 
         penalties: L2 penalties on the summed cross-entropy, as multiples of the features' total variance.
+        whitened_penalties: L2 penalties on whitened features, which win if classes differ where features vary little.
         priors: weights of zero-shot, or of the model of `start_from`, in the head that the penalty pulls towards.
         class_weight: `balanced` gives each class the same total weight in training and validation. The adapter then
         shows the shares of the classes.
@@ -113,6 +137,7 @@ class Logistic(Method):
         penalties: tuple[Annotated[float, Field(ge=1e-6, le=1e6)], ...] = Field(
             default=(0.03, 0.3, 0.003, 0.0003), min_length=1, max_length=16
         )
+        whitened_penalties: tuple[Annotated[float, Field(gt=0, le=1e6)], ...] = Field(default=(10.0,), max_length=8)
         priors: tuple[Annotated[float, Field(ge=0, le=10)], ...] = Field(
             default=(0.5, 1.0, 0.0), min_length=1, max_length=8
         )
@@ -122,7 +147,8 @@ class Logistic(Method):
 
     def __init__(self, params: Params) -> None:
         super().__init__(params)
-        self.grid = list(product(params.penalties, params.priors))
+        self.penalties = [*map(Penalty, params.penalties), *(Penalty(whitened=w) for w in params.whitened_penalties)]
+        self.grid = list(product(self.penalties, params.priors))
 
     def build(self, setting: Setting, group: str, generator: torch.Generator) -> nn.Module:
         """The head, which starts as zero-shot."""
@@ -171,11 +197,12 @@ class Logistic(Method):
         sums = added(state.server or {START: _head(model).double()}, folded[ALL])
         candidates, best = self._fit(sums).float(), int(sums[SCORES].argmin())
         head = candidates[:, best] / model["solver.logit_scale"]
+        penalty, prior = self.grid[best]
         fitted = {
             "weight": head[:, :-1].contiguous(),
             "bias": head[:, -1].contiguous(),
             "solver.candidates": candidates,
-            "solver.chosen": torch.tensor(self.grid[best]),
+            "solver.chosen": torch.tensor([penalty.plain, penalty.whitened, prior]),
             "solver.class_weights": _balanced(sums[COUNTS]) if self.params.class_weight else torch.ones(len(head)),
         }
         return replace(state, tensors={ALL: model | fitted}, server=sums)
@@ -190,21 +217,20 @@ class Logistic(Method):
         self, targets: torch.Tensor, logits: torch.Tensor, y: torch.Tensor, weights: torch.Tensor
     ) -> torch.Tensor:
         """The next targets (N, C, K). logits: what the server has made of the present ones."""
-        sizes = weights[y, None, None] / logits.new_tensor([[_rho(penalty)] for penalty, _ in self.grid])
+        sizes = weights[y, None, None] / logits.new_tensor([[penalty.rho] for penalty, _ in self.grid])
         labels = functional.one_hot(y, len(weights))[:, None]
         return targets + RELAXATION * (proximal_logits(2 * logits - targets, labels, sizes) - logits)
 
     def _fit(self, sums: Tensors) -> torch.Tensor:
-        """Each candidate's W (K, C, D + 1) with the least rho |Z W - T|^2 + penalty variance |W - prior W0|^2."""
+        """Each candidate's W (K, C, D + 1) with the least rho |Z W - T|^2 + penalty(W - prior W0)."""
         start, priors = sums[START], torch.tensor(self.params.priors, dtype=torch.float64)
         gram = _symmetric(sums[GRAM], start.shape[1])
         mean = gram[-1] / gram[-1, -1]
-        variance = max(1 - float(mean[:-1].square().sum()), MIN_VARIANCE)
-        diagonal = functional.pad(torch.full_like(mean[:-1], variance), (0, 1))
         heads = []
-        for penalty, products in zip(self.params.penalties, torch.split(sums[PRODUCTS], len(priors), 1), strict=True):
-            matrix = _rho(penalty) * gram + torch.diag(penalty * diagonal) + BIAS_PENALTY * torch.outer(mean, mean)
-            wanted = _rho(penalty) * products + penalty * diagonal * priors[:, None] * start[:, None]
+        for penalty, products in zip(self.penalties, torch.split(sums[PRODUCTS], len(priors), 1), strict=True):
+            pull = penalty.matrix(gram)
+            matrix = penalty.rho * gram + pull + BIAS_PENALTY * torch.outer(mean, mean)
+            wanted = penalty.rho * products + priors[:, None] * (start @ pull)[:, None]
             heads.append(torch.linalg.solve_ex(matrix, wanted.flatten(0, 1).T).result.T.reshape(wanted.shape))
         return torch.cat(heads, dim=1)
 
@@ -229,11 +255,6 @@ def _wright_omega(x: torch.Tensor) -> torch.Tensor:
     soft = functional.softplus(x)
     u = soft * (1 - soft.log1p() / (2 + soft))
     return u * (1 + x - u.log()) / (1 + u)
-
-
-def _rho(penalty: float) -> float:
-    """ADMM's weight, which only affects its speed. Near this value, 20 rounds gave the least training objective."""
-    return float(0.1 * penalty**0.3)
 
 
 def _head(model: Tensors) -> torch.Tensor:

@@ -11,6 +11,9 @@ Words = NDArray[np.int32]
 LEVELS = 2**20
 """The integer for the largest value of an update. The other 11 bits leave room for the sum and its noise."""
 
+PLACES = (LEVELS, 1, 1 / LEVELS)
+"""What the digits of `split` are worth."""
+
 
 def flatten(tensors: Tensors) -> torch.Tensor:
     """All numbers in the order of the names, float64."""
@@ -40,11 +43,14 @@ def truncate(vector: torch.Tensor, max_value: float) -> torch.Tensor:
 
 
 def split(tensor: torch.Tensor, max_value: float) -> torch.Tensor:
-    """A coarse and a fine part, stacked, for sums whose size is unknown. It allows values up to LEVELS * max_value."""
-    coarse = (tensor.double() / max_value).round() * max_value
-    return torch.stack([coarse / LEVELS, tensor - coarse])
+    """The numbers as a stack of digits, for sums of unknown size. Range and precision each grow by a factor LEVELS."""
+    rest, digits = tensor.double(), []
+    for place in PLACES:
+        digits.append(truncate(rest / place, max_value))
+        rest = rest - digits[-1] * place
+    return torch.stack(digits)
 
 
-def join(parts: torch.Tensor) -> torch.Tensor:
+def join(digits: torch.Tensor) -> torch.Tensor:
     """The numbers that `split` has split, or the sum of several."""
-    return parts[0] * LEVELS + parts[1]
+    return torch.stack([digit * place for digit, place in zip(digits, PLACES, strict=True)]).sum(dim=0)

@@ -22,7 +22,7 @@ MASKED, SEALED = "masked", "sealed_seed"
 class Protect(Transform):
     """The last transform of a client's update: clips it, adds the client's share of the noise, and masks it.
 
-    enrolment: from site.yaml. incremental: the method's trait; its sums need twice the bits.
+    enrolment: from site.yaml. incremental: the method's trait; its sums need more bits.
     """
 
     experiment: Experiment
