@@ -1,6 +1,7 @@
 """LICFL: finds cohorts of similar clients by their updates, each with its own model and server optimiser."""
 
 from collections.abc import Mapping
+from dataclasses import replace
 from typing import Literal
 
 import structlog
@@ -9,13 +10,16 @@ from pydantic import Field, PositiveFloat, PositiveInt, model_validator
 
 from quorate.schemas.messages import ALL, VISITORS
 from quorate.schemas.objective import OBJECTIVES
+from quorate.workers.local import Fit
 from quorate.workers.method import State, Traits
 from quorate.workers.methods import _fedopt
 from quorate.workers.methods._clustering import Basis, centres, cluster, limit_outliers, principal_components
 from quorate.workers.methods._local import LocalTraining, Training
 from quorate.workers.orchestrator_plugins import KEPT, Aggregator, Fold
 from quorate.workers.plugins import with_defaults
+from quorate.workers.setting import Setting
 from quorate.workers.tensors import Tensors
+from quorate.workers.training import Conditioned, Recipe
 
 log = structlog.get_logger()
 
@@ -102,6 +106,13 @@ class Licfl(LocalTraining):
         super().__init__(params)
         self.params: Licfl.Params = params
         self.fedopt = _fedopt.FedOpt(params.eta, params.beta1, params.beta2, params.tau)
+
+    def local(self, setting: Setting, group: str, incoming: Tensors) -> Fit:
+        """The update that decides a client's cohort is not whitened, which would remove what tells clients apart."""
+        fit = super().local(setting, group, incoming)
+        if group != ALL or not isinstance(fit.recipe, Conditioned):
+            return fit
+        return replace(fit, recipe=Recipe.model_validate(fit.recipe.model_dump(exclude={"cautious"})))
 
     def fold(self, aggregator: Aggregator, state: State, group: str) -> Fold:
         """For a cohort the aggregator's fold; for `all` one that finds the cohorts, or later a newcomer's cohort."""
