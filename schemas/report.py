@@ -52,6 +52,11 @@ class Accuracies(Frozen):
             return None, summary(list(after.values()))
         return summary(list(before.values())) if before else None, None
 
+    def unpaired(self) -> int:
+        """How many clients `change` leaves out although they have one of the two accuracies."""
+        before, after = ({c for c, a in of.items() if a is not None} for of in (self.zero_shot, self.final))
+        return len(before ^ after) if before & after else 0
+
 
 class Best(Frozen):
     """The evaluated version with the highest validation score."""

@@ -85,6 +85,8 @@ def print_report(report: Report, console: Console) -> None:
         console.print()
     if report.accuracy.final:
         console.print(_client_table(report))
+    if unpaired := report.accuracy.unpaired():
+        print_lines(console, f"left out of mean and worst: {counted(unpaired, 'client')} with only one accuracy")
     if report.accuracy.held_out:
         print_lines(console, "* held out: nobody trains on it")
     if report.objective in ACCURACY:

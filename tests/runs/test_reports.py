@@ -70,6 +70,12 @@ def test_epsilon_is_in_report_history_page_card_and_metrics(private):
     assert (value("privacy_epsilon"), value("privacy_epsilon_limit")) == pytest.approx((4.3772, 8), abs=1e-4)
 
 
+def test_names_stay_text_on_the_card(plain):
+    facts = run_folder.read_run_adapter(plain.folder).facts.model_copy(update={"classes": ("~~old~~", "&amp;", "$1$")})
+    card = model_card.write(model_card.CardData(facts, plain.details, read_journal(plain.folder), None, 0))
+    assert all(escaped in card for escaped in (r"\~\~old\~\~", r"\&amp;", r"\$1\$"))
+
+
 def test_prometheus_has_the_scores_of_the_last_evaluation(private):
     value, names = gauges(private, experiment()), [row["class"] for row in private.class_scores]
     assert value("score_ratio", score="f1") == private.details.scores.f1

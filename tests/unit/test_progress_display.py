@@ -278,6 +278,7 @@ def test_the_table_holds_accuracies_ledger_and_share_of_the_weight() -> None:
     assert rows["photo-0"] == ["photo-0", "50.0", "81.2", "100", "98", "1", "0", "1", "75.0"]  # 300 of 400
     assert rows["cartoon-and-comics-12"][1:] == ["–", "60.0", "20", "20", "0", "0", "0", "25.0"]
     assert rows["mean"][1:] == rows["worst"][1:] == ["50.0", "81.2"]  # of the one client that has both scores
+    assert "left out of mean and worst: 1 client with" in _shown(_report())
     assert rows["sketch"] == ["sketch", "*", "25.0", "37.5"]
 
 
