@@ -293,7 +293,8 @@ def _epsilon(spent: PrivacySpent, norms: int) -> str:
 
 
 def _backbone(card: CardData) -> str:
-    return " / ".join(card.tag) if card.tag else card.facts.backbone.name
+    backbone = card.facts.backbone
+    return " / ".join(card.tag) if card.tag else str(backbone.params.get("repo") or backbone.name)
 
 
 def _domain(evaluations: Evaluations, owner: str) -> str:

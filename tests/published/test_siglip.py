@@ -4,6 +4,7 @@ import json
 import runpy
 import shutil
 import sys
+import time
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -20,6 +21,7 @@ import quorate
 from quorate.orchestrator.api.functions import read
 from quorate.orchestrator.api.new_experiment import DOWNLOAD
 from quorate.orchestrator.experiment.loader import plan
+from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Setting
 from quorate.schemas.messages import ALL
 from quorate.workers.class_texts import PUBLISHED
@@ -48,9 +50,18 @@ def folder(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
         shutil.rmtree("exported", ignore_errors=True)  # more than a gigabyte
 
 
-@pytest.fixture(scope="module")
-def siglip() -> OpenClip:
-    return OpenClip(OpenClip.Params(repo=PUBLISHED))
+@pytest.fixture(scope="module", autouse=True)
+def siglip() -> Iterator[OpenClip]:
+    """The downloaded model. After that the tests are offline, as a site may be."""
+    backbone = OpenClip(OpenClip.Params(repo=PUBLISHED))
+    try:
+        backbone.check_weights()
+    except ConfigError:  # the hub fails now and then
+        time.sleep(60)
+        backbone.check_weights()
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr("huggingface_hub.constants.HF_HUB_OFFLINE", True)
+        yield backbone
 
 
 @pytest.fixture(scope="module")
@@ -62,15 +73,17 @@ def result() -> quorate.Result:
 
 @torch.no_grad()
 def test_tokens_pixels_and_features_are_those_of_transformers(siglip: OpenClip) -> None:
-    tokenizer = transformers.AutoTokenizer.from_pretrained(PUBLISHED)
+    tokenizer = transformers.AutoTokenizer.from_pretrained(siglip.checkpoint.weights.parent)
     tokens = tokenizer(TEXTS, padding="max_length", truncation=True, return_tensors="pt").input_ids
     assert torch.equal(siglip._tokenizer(TEXTS), tokens)
     assert siglip.overlong(TEXTS) == TEXTS[-1:]
     with Image.open(NEW[0]) as image:
         pixels = siglip.preprocess(image)[None]
-        processed = transformers.SiglipImageProcessorPil.from_pretrained(PUBLISHED)(image, return_tensors="pt")
+        processed = transformers.SiglipImageProcessorPil.from_pretrained(siglip.checkpoint.weights.parent)(
+            image, return_tensors="pt"
+        )
     torch.testing.assert_close(pixels, processed.pixel_values)
-    model = transformers.SiglipModel.from_pretrained(PUBLISHED)
+    model = transformers.SiglipModel.from_pretrained(siglip.checkpoint.weights.parent)
     ours = siglip.encode_images(pixels), siglip.encode_texts(TEXTS[:2])
     theirs = model.vision_model(pixels).pooler_output, model.text_model(tokens[:2]).pooler_output
     torch.testing.assert_close(ours, theirs, atol=1e-4, rtol=0)

@@ -91,16 +91,16 @@ class _HiddenBar(tqdm):  # type: ignore[misc]
 
 def download(repo: str) -> Path:
     """The folder of `NAME` or `NAME@REVISION` in the hub's cache, with one file of weights. Raises the hub's errors."""
-    from huggingface_hub import hf_hub_download, snapshot_download, try_to_load_from_cache  # noqa: PLC0415
+    from huggingface_hub import snapshot_download  # noqa: PLC0415
 
     name, _, revision = repo.partition("@")
-    config = Path(hf_hub_download(name, CONFIG, revision=revision or None))
-    _parse(_Kind, _read(config), Path(name))  # before gigabytes are downloaded
+    # Only snapshots: a mirror may give single files another revision, which would hide the cached weights.
+    folder = Path(snapshot_download(name, revision=revision or None, allow_patterns=[CONFIG], tqdm_class=_HiddenBar))
+    _parse(_Kind, _read(folder / CONFIG), Path(name))  # before gigabytes are downloaded
     for weights in WEIGHTS:
         wanted = [CONFIG, "*processor_config.json", *TOKENIZER, weights]
-        is_cached = isinstance(try_to_load_from_cache(name, weights, revision=revision or None), str)
-        bar = _HiddenBar if is_cached else None
-        folder = Path(snapshot_download(name, revision=revision or None, allow_patterns=wanted, tqdm_class=bar))
+        bar = _HiddenBar if (folder / weights).exists() else None
+        snapshot_download(name, revision=folder.name, allow_patterns=wanted, tqdm_class=bar)
         if (folder / weights).exists():
             break
     return folder
