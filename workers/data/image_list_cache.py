@@ -69,8 +69,9 @@ class ImageListCache:
 
 
 def _to_json(images: Images) -> dict[str, Any]:
-    values = {field.name: getattr(images, field.name) for field in fields(Images)}
-    paths = {name: [str(path) for path in values[name]] for name in ("paths", "skipped")}
+    """Fields with their default are left out, so that workers that do not know them can read the list."""
+    values = {f.name: value for f in fields(Images) if (value := getattr(images, f.name)) is not f.default}
+    paths = {name: [str(path) for path in getattr(images, name)] for name in ("paths", "skipped")}
     return values | paths | {"labels": images.labels.tolist()}
 
 

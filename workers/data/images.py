@@ -49,6 +49,10 @@ class Images:
     to divide the images.
     names: the original name of each file, if the data set is not in their order.
     contents, stamps: a hash of each file, and a sign of its last change. Empty until `image_contents` adds them.
+    copies: a key for each image, which is the same for copies of one picture. Empty until `image_copies` adds them.
+    is_val_added: the data give a split, but Quorate chose its validation images.
+    is_pinned: results on these images are stored or published, so they are divided as they were then: copies do not
+    count, and groups only in the stratified split of each client.
     """
 
     paths: tuple[Path, ...]
@@ -67,6 +71,9 @@ class Images:
     names: tuple[str, ...] = ()
     contents: tuple[str, ...] = ()
     stamps: tuple[str, ...] = ()
+    copies: tuple[str, ...] = ()
+    is_val_added: bool = False
+    is_pinned: bool = False
 
     def __len__(self) -> int:
         return len(self.paths)
@@ -87,6 +94,9 @@ class Images:
             names=tuple(self.names[i] for i in chosen) if self.names else (),
             contents=tuple(self.contents[i] for i in chosen) if self.contents else (),
             stamps=tuple(self.stamps[i] for i in chosen) if self.stamps else (),
+            copies=tuple(self.copies[i] for i in chosen) if self.copies else (),
+            is_val_added=self.is_val_added,
+            is_pinned=self.is_pinned,
         )
 
     def class_counts(self) -> Indices:
