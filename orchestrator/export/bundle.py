@@ -9,7 +9,7 @@ from pydantic import ValidationError
 
 from quorate.infra import settings
 from quorate.infra.runtime import connect_blobs
-from quorate.orchestrator.export import model_card
+from quorate.orchestrator.export import decoding_copy, model_card
 from quorate.orchestrator.export.client_model import chosen, has_personal_models, personal_adapters
 from quorate.orchestrator.storage import run_folder
 from quorate.orchestrator.storage.journal import read_journal
@@ -21,7 +21,6 @@ from quorate.schemas.errors import ConfigError
 from quorate.workers import adapter_file, onnx_model
 from quorate.workers.adapter_file import Adapter, with_weights
 from quorate.workers.classifier import Classifier, attached, classifier
-from quorate.workers.data import decoding
 from quorate.workers.models import _export
 from quorate.workers.standard_settings import standard_settings
 from quorate.workers.tensors import size
@@ -160,7 +159,7 @@ def _write(folder: Path, adapter: Adapter, model: Classifier, arguments: str) ->
     (folder / run_folder.ADAPTER).write_bytes(adapter_file.serialise(facts, adapter.tensors))
     (folder / "config.json").write_text(json.dumps(config, indent=2, ensure_ascii=False) + "\n", encoding="utf-8")
     (folder / "load.py").write_text(_program(model, arguments), encoding="utf-8")
-    (folder / "decoding.py").write_bytes(Path(decoding.__file__).read_bytes())
+    decoding_copy.write(folder)
 
 
 def _program(model: Classifier, arguments: str) -> str:

@@ -46,6 +46,8 @@ PURPOSE = {
     "captions": "matches images with texts",
 }
 
+DECODING_NEEDS = "needs Pillow and numpy, for DICOM also pydicom and imagecodecs, and for HEIC pillow-heif"
+
 PROGRAM = {
     True: "raw image features to {} as a `torch.export` program",
     False: "preprocessed images to {} as a `torch.export` program, image tower included",
@@ -129,7 +131,7 @@ def _use(card: CardData) -> list[str]:
         ("`adapter.pt2`", PROGRAM[card.is_cached].format(output)),
         ("`adapter.safetensors`", "the tensors and their metadata, for `quorate predict`"),
         ("`config.json`", "classes in the order of the probabilities, prompts, method, backbone, preprocessing"),
-        ("`decoding.py`", "reads images exactly as in training; needs Pillow and numpy"),
+        ("`decoding/`", f"reads images exactly as in training; {DECODING_NEEDS}"),
     ]
     if card.onnx_difference is not None:
         checked = f"on drawn test pictures onnxruntime differs from torch by {card.onnx_difference:.1g} at most"

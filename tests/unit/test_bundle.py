@@ -29,6 +29,7 @@ from quorate.workers.adapter_file import read_adapter
 from quorate.workers.adapters.lora import Lora
 from quorate.workers.data.owners import read_owners
 from quorate.workers.models import _export
+from tests.dicom_files import dicom
 from tests.odd_images import picture, png, saved, tiff
 from tests.runs import here
 from tests.toys import experiment, paint
@@ -107,6 +108,7 @@ def odd_files(folder: Path) -> list[Path]:
         "clear-colour.gif": saved(Image.fromarray(rgb).quantize(8), "GIF", transparency=3),
         "twelve-bits.png": png(rgb.astype(np.uint16) * 16),
         "detector.tif": tiff(rgb[..., 0].astype(np.uint16) * 16),
+        "IM0001": dicom(rgb[..., 0].astype(np.uint16) * 16, "MONOCHROME1", WindowCenter=2000, WindowWidth=900),
         "inks.jfif": saved(Image.fromarray(rgb).convert("CMYK"), "JPEG"),
         "no-suffix": saved(Image.fromarray(rgb), "JPEG"),
     }
@@ -147,7 +149,7 @@ def test_the_script_needs_nothing_of_quorate_and_says_what_predict_says(
     told = json.loads(capsys.readouterr().out)["images"]
     lines, probabilities = stranger(moved / "load.py", asked_for, tmp_path)
     assert [one["image"] for one in told] == [str(path) for path in images]
-    assert len(lines) == len(probabilities) == len(images) == 12
+    assert len(lines) == len(probabilities) == len(images) == 13
     for image, one, line, other in zip(images, told, lines, probabilities, strict=True):
         expected = {top["class"]: top["probability"] for top in one["top"]}
         assert other == pytest.approx(expected, abs=2e-3)  # features that half precision rounds the other way
@@ -161,13 +163,14 @@ def test_it_holds_what_is_listed_and_no_path_of_this_machine(folder: Path, mini:
     made = exported(folder, "whole", {"name": "fedclip"}, mini)
     held = {str(p.relative_to(made)) for p in made.rglob("*") if p.is_file()}
     backbone = {"backbone/open_clip_config.json", "backbone/open_clip_model.safetensors"}
+    parts = ("__init__", "bit_depth", "dicom", "dicom_compression", "dicom_display", "image_transform", "other_formats")
     assert held == {
         "README.md",
         "adapter.pt2",
         "adapter.safetensors",
         "config.json",
-        "decoding.py",
         "load.py",
+        *(f"decoding/{name}.py" for name in parts),
         *backbone,
     }
     for path in made.rglob("*.*"):

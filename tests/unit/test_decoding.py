@@ -1,18 +1,22 @@
 """What viewers show of a file is what is seen of it: the same picture in many forms has the same pixels."""
 
+import gzip
+import io
+import shutil
 import struct
 import subprocess
 import sys
 import zlib
 from collections.abc import Callable
 from pathlib import Path
-from types import SimpleNamespace
 
 import numpy as np
+import pillow_heif
 import pytest
-from PIL import Image, ImageFile
+from PIL import Image
 
-from quorate.workers.data import decoding
+from quorate.orchestrator.export import decoding_copy
+from quorate.workers.data import image_files
 from quorate.workers.data.decoding import decode
 from tests.odd_images import Pixels, chunk, picture, png, saved, tiff
 
@@ -169,31 +173,101 @@ def test_what_cannot_be_read_is_said_with_the_way_out(
     begins: bytes, says: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setitem(sys.modules, "pillow_heif", None)  # as where it is not installed
+    monkeypatch.delitem(Image.OPEN, "HEIF", raising=False)
     with pytest.raises(ValueError, match=f"^{says}"):
         decode(begins)
 
 
-def test_a_heic_photo_is_read_where_its_package_is_installed(monkeypatch: pytest.MonkeyPatch) -> None:
-    class Photo(ImageFile.ImageFile):
-        format = "HEIF"
+def heic(stored: Image.Image, **how: object) -> bytes:
+    file = io.BytesIO()
+    pillow_heif.from_bytes("RGB", stored.size, stored.tobytes()).save(file, quality=-1, chroma=444, **how)
+    return file.getvalue()
 
-        def _open(self) -> None:
-            self._size, self._mode = (2, 1), "RGB"
-            self.tile = [ImageFile._Tile("raw", (0, 0, 2, 1), 40, "RGB")]
 
-    package = SimpleNamespace(register_heif_opener=lambda: Image.register_open("HEIF", Photo))
-    monkeypatch.setitem(sys.modules, "pillow_heif", package)
-    monkeypatch.setattr(Image, "OPEN", dict(Image.OPEN))
-    monkeypatch.setattr(Image, "ID", list(Image.ID))
-    found = decode(b"\0\0\0\x18ftypheic".ljust(40, b"\0") + bytes(range(6)))
-    assert [found.getpixel((x, 0)) for x in range(2)] == [(0, 1, 2), (3, 4, 5)]
+def test_a_heic_photo_without_exif_is_read() -> None:
+    assert differs(heic(Image.fromarray(RGB)), RGB) <= 3
+    with pytest.raises(ValueError, match=r"HEIC|end of file"):
+        decode(heic(Image.fromarray(RGB))[:-200])
+
+
+@pytest.mark.parametrize("orientation", range(1, 9))
+def test_a_heic_photo_is_turned_once(orientation: int) -> None:
+    # The file has the orientation twice, as from a phone: in EXIF, and in HEIF's own boxes, which libheif applies.
+    note, upright = Image.Exif(), Image.fromarray(RGB)
+    note[0x0112] = orientation
+    data = heic(upright.transpose(AS_STORED[orientation]) if orientation > 1 else upright, exif=note.tobytes())
+    assert orientation == 1 or b"irot" in data or b"imir" in data
+    assert differs(data, RGB) <= 3
+
+
+@pytest.mark.parametrize("kind", ["JPEG", "PNG", "WEBP", "TIFF", "AVIF"])
+def test_the_header_has_the_size_of_the_upright_image(kind: str, tmp_path: Path) -> None:
+    note = Image.Exif()
+    note[0x0112] = 6
+    (tmp_path / "x").write_bytes(saved(Image.fromarray(RGB), kind, exif=note))
+    assert image_files.header(tmp_path / "x") == image_files.Header(20, 30, 1, kind)
+
+
+def test_the_header_counts_the_pages_of_a_stack(tmp_path: Path) -> None:
+    pages = [Image.new("L", (9, 9))] * 2
+    (tmp_path / "x").write_bytes(saved(Image.fromarray(RGB), "TIFF", save_all=True, append_images=pages))
+    assert image_files.header(tmp_path / "x") == image_files.Header(30, 20, 3, "TIFF")
+
+
+def test_only_what_begins_like_an_image_is_one(tmp_path: Path) -> None:
+    files = {"png": saved(Image.fromarray(RGB)), "table": b"BMI,age\n20,30\n" * 9, "note": b"P1 is ill", "empty": b""}
+    for name, data in files.items():
+        (tmp_path / name).write_bytes(data)
+    assert [name for name in (*files, "missing", ".", "\0") if image_files.is_image(tmp_path / name)] == ["png"]
+
+
+def test_ppm_and_pgm_are_read_unless_that_would_take_long() -> None:
+    assert differs(saved(Image.fromarray(RGB), "PPM"), RGB) == 0
+    assert differs(saved(Image.fromarray(GREY[..., 0]), "PPM"), GREY) == 0
+    assert differs(b"P5 30 20 65535\n" + (GREY[..., 0].astype(np.uint16) * 16).astype(">u2").tobytes(), GREY) == 0
+    refused = {b"P2 1 1 255 7": "is text", b"P6 99999 99999 255 ": "pixels", b"P6 9 9 255 abc": "truncated"}
+    for data, says in refused.items():
+        with pytest.raises(ValueError, match=says):
+            decode(data)
+
+
+@pytest.mark.parametrize("planar", [False, True])
+def test_a_tiff_with_many_bands_is_named_without_a_log_line(planar: bool, caplog: pytest.LogCaptureFixture) -> None:
+    data = tiff(np.zeros((20, 30, 13), np.uint16), {0x0106: 1}, planar=planar)
+    with pytest.raises(ValueError, match=r"^a TIFF with 13 bands: save one band, or three"):
+        decode(data)
+    assert not caplog.records
+
+
+def test_other_formats_are_named_with_the_way_out(tmp_path: Path) -> None:
+    folder, nifti = tmp_path / "arrays", bytes(344) + b"n+1\0" + bytes(999)
+    (folder / "inner").mkdir(parents=True)
+    np.save(folder / "x.npy", RGB)
+    np.savez(folder / "x.npz", images=RGB)
+    packed = {k: shutil.make_archive(str(tmp_path / k), k, folder, "inner") for k in ("zip", "tar", "gztar", "xztar")}
+    files = {kind: Path(path).read_bytes() for kind, path in packed.items()}
+    reasons = {
+        b"version https://git-lfs.github.com/spec/v1\n": "a Git LFS pointer.*git lfs pull",
+        (folder / "x.npy").read_bytes(): r"a NumPy array \(npy\): save",
+        (folder / "x.npz").read_bytes(): r"NumPy arrays \(npz\): save",
+        nifti: "a NIfTI volume: save",
+        gzip.compress(nifti): "a NIfTI volume: save",
+        files["zip"]: "a zip archive: unpack it",
+        files["tar"]: "a tar archive: unpack it",
+        files["gztar"]: "a tar archive: unpack it",
+        files["xztar"]: "a compressed archive.*unpack it",
+        b"\x1f\x8b damaged": "a compressed archive.*unpack it",
+    }
+    for data, says in reasons.items():
+        with pytest.raises(ValueError, match=f"^{says}"):
+            decode(data)
 
 
 def test_it_needs_pillow_and_numpy_alone(tmp_path: Path) -> None:
-    (tmp_path / "decoding.py").write_bytes(Path(decoding.__file__).read_bytes())
+    decoding_copy.write(tmp_path)
     (tmp_path / "x.png").write_bytes(saved(Image.fromarray(RGB)))
     program = "import sys; sys.path.append('.'); import decoding as d; print(d.decode(open('x.png', 'rb').read()).size)"
-    program += "; print([m for m in ('torch', 'workers', 'schemas', 'infra') if m in sys.modules])"
+    program += "; print([m for m in ('torch', 'quorate.workers', 'pydicom', 'pillow_heif') if m in sys.modules])"
     done = subprocess.run(
         [sys.executable, "-I", "-c", program], cwd=tmp_path, capture_output=True, text=True, check=True
     )

@@ -6,6 +6,7 @@ Each error is a DataError that names the file.
 import os
 from collections.abc import Iterator
 from contextlib import contextmanager
+from dataclasses import dataclass
 from pathlib import Path
 from typing import BinaryIO
 
@@ -14,6 +15,16 @@ from PIL import Image
 from quorate.infra.files import open_regular
 from quorate.schemas.errors import DataError
 from quorate.workers.data import decoding
+
+
+@dataclass(frozen=True)
+class Header:
+    """width, height: of the upright image. frames: pages of a TIFF stack, or frames of DICOM. format: e.g. `JPEG`."""
+
+    width: int
+    height: int
+    frames: int
+    format: str
 
 
 def read(path: Path) -> bytes:
@@ -26,6 +37,24 @@ def check_header(path: Path) -> None:
     """Check that a file begins like an image. Raises DataError."""
     with _open(path) as file, _naming(path), decoding.open_image(file):
         pass
+
+
+def header(path: Path) -> Header:
+    """What a file says of its image. No pixels are unpacked. Raises DataError."""
+    with _open(path) as file, _naming(path), decoding.open_image(file) as image:
+        width, height = decoding.shown_size(image)
+        return Header(width, height, decoding.count_frames(image), str(image.format))
+
+
+def is_image(path: Path) -> bool:
+    """Whether a file begins like an image, or like DICOM with pixels, whatever its name. Never raises."""
+    return decoding.is_image(path)
+
+
+def patient_id(path: Path) -> str:
+    """DICOM's PatientID, from the header; empty if there is none, or if this is another format. Raises DataError."""
+    with _open(path) as file, _naming(path):
+        return decoding.patient_id(file)
 
 
 def verify(path: Path) -> None:
