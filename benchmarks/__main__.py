@@ -2,7 +2,8 @@
 
 WHAT: overhead, throughput, memory, recovery, embedded, many, crowd, encode, epoch, accuracy,
 hostile, first_run, race. `page` only writes the page, with what `make chaos` and `make soak` have kept by --record;
-`tuning` chooses a preset once more, and `peers` runs the same work on other products, which it installs.
+`tuning` chooses a preset once more, and `peers` runs the same work on other products, which it installs. `details`
+measures nothing, and prints the method and all stored figures of every benchmark.
 """
 
 import sys
@@ -74,6 +75,9 @@ def _measures(cache: Path) -> dict[str, Callable[[], BaseModel]]:
 @click.command(help=__doc__)
 @click.argument("what", nargs=-1)
 def main(what: tuple[str, ...]) -> None:
+    if what == ("details",):
+        click.echo(page.details())
+        return
     cache = settings.read().cache
     measures = _measures(cache)
     unknown = set(what) - {*measures, "page", "tuning"}

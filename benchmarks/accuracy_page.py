@@ -1,4 +1,4 @@
-"""The section on accuracy of docs/benchmark-details.md."""
+"""The section on accuracy of the full report."""
 
 from statistics import median
 

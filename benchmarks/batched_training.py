@@ -69,7 +69,7 @@ def measure() -> Many:
 
 
 def section(found: Many) -> str:
-    """The part of docs/benchmark-details.md."""
+    """The part of the full report."""
     heads = ["adapter", "D", "epochs", "ms alone", "ms together", "times as fast", "wall", "goal", "apart", "accuracy"]
     return f"""## Many clients in one task
 

@@ -118,7 +118,7 @@ def random_weights(folder: Path, name: str = MODEL) -> Path:
 
 
 def section(found: Encode) -> str:
-    """Its part of docs/benchmark-details.md."""
+    """Its part of the full report."""
     share = found.busy_s / found.seconds
     rows = [
         ["from files to kept features", f"{found.seconds:.1f}", f"{found.images / found.seconds:.1f}"],

@@ -167,7 +167,7 @@ def _seconds(work: Callable[[], object]) -> float:
 
 
 def section(found: Epoch) -> str:
-    """Its part of docs/benchmark-details.md."""
+    """Its part of the full report."""
     steps = IMAGES // BATCH
     rows = [[str(i), f"{t.other:.2f}", f"{1000 * t.epoch:.1f}", f"{1000 * t.reading:.1f}", f"{1000 * t.encode:.1f}",
              f"{steps * t.other / (t.epoch + t.reading):,.0f}"] for i, t in enumerate(found.turns, 1)]  # fmt: skip

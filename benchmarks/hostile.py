@@ -113,7 +113,7 @@ def accuracy(attack: Attack, rule: tuple[str, ...], seed: int, cache: Path) -> f
 
 
 def section(held: Held) -> str:
-    """Its part of docs/benchmark-details.md."""
+    """Its part of the full report."""
     rows = [[rule, *(_cell(held.found[attack][rule]) for attack in ATTACKS)] for rule in RULES]
     return f"""## Hostile owners
 

@@ -1,4 +1,4 @@
-"""Sections of docs/benchmark-details.md on throughput, memory, chaos and soak."""
+"""Sections of the full report on throughput, memory, chaos and soak."""
 
 from benchmarks.chaos_and_soak import Chaos, Soak
 from benchmarks.markdown import place, table, verdict
@@ -31,8 +31,7 @@ turn. The final model must be the sum of the steps in the journal. `python -m be
 again.
 
 Both use all cores, so the share depends on what else runs. It falls with more workers than cores, because each of them
-fetches the model of every version. It also falls with a faster S3: SeaweedFS did fewer pairs, so the same 37 updates
-per second were 51 % (version 0.1.0, 17 December 2026).
+fetches the model of every version.
 
 Goal: at least {100 * LEAST_SHARE:.0f} % of the pairs. **Median over median: {100 * found.share:.0f} %, {reached}.**
 

@@ -115,7 +115,7 @@ def measure() -> Crowded:
 
 
 def section(found: Crowded) -> str:
-    """The part of docs/benchmark-details.md."""
+    """The part of the full report."""
     heads = ["part", *(f"{w.clients_per_task} per task" for w in found.walks)]
     names = [*found.walks[0].versions[0].parts]
     rows = [[name, *(f"{median(v.parts[name] for v in w.versions[1:]):.2f}" for w in found.walks)] for name in names]

@@ -1,4 +1,4 @@
-"""What the sections of docs/benchmark-details.md share: tables, verdicts, and the line about the machine."""
+"""What the sections of the full report share: tables, verdicts, and the line about the machine."""
 
 from benchmarks.machine import Where
 
@@ -19,3 +19,8 @@ def place(where: Where) -> str:
     versions = ", ".join(f"{name} {number}" for name, number in where.versions.items())
     machine = f"{where.cpu}, {where.cores} cores, {where.memory_gb} GB, {where.system}"
     return f"_{where.date}, commit {where.commit}, {machine}; load {where.load:g} before; {versions}._"
+
+
+def release(where: Where) -> str:
+    """The release of Quorate that was measured."""
+    return where.versions.get("quorate-clip") or where.versions["quorate"]

@@ -1,31 +1,40 @@
-"""docs/benchmarks.md: the main figures on one short page, each with a link to its details."""
+"""docs/benchmarks.md: each main figure once, with the release and machine that it was measured on."""
 
 from collections.abc import Mapping
-from statistics import median
+from statistics import mean, median
 from typing import Any
 
-from benchmarks import accuracy_page, gpu, race
-from benchmarks.accuracy import Scores
+from benchmarks import accuracy, accuracy_page, gpu, hostile, race, race_page
 from benchmarks.machine import Where
-from benchmarks.markdown import table, verdict
+from benchmarks.markdown import release, table
 from benchmarks.peers import failures, image_files
 from benchmarks.peers.comparison import summary
 from benchmarks.peers.measurement import Peers
 from quorate import __version__
 
-DETAILS = "benchmark-details.md"
-METHODS = ("zero_shot", "fedclip", "gda", "fedavg linear", "fedavg lora", "local_only", "centralised")
-ON_A_GPU = ("ViT-B-32", "512 clients together, cuda", "training ViT-B-32 with lora", "JPEG of 500 pixels to feature")
+HEAD = """# Benchmarks
 
-HEAD = f"""# Benchmarks
-
-`make bench` measures Quorate, and writes this page and [the details]({DETAILS}) from `benchmarks/results/`.
+`make bench` measures Quorate and writes this page. `python -m benchmarks details` prints the full method, every
+repetition and the machine's load from the stored results. Each section names the release that it measured. Intervals
+are 95 %, over five seeds. See also [accuracy on photographs](photos.md) and [the papers' claims](methods.md).
 """
+
+PEERS = ("flwr", "nvflare", "pfl", "peft", "open_clip_torch")
+ON_A_GPU = ("ViT-B-32", "ViT-L-14", "512 clients together", "training ViT-B-32", "JPEG of 500 pixels")
+"""How the names of the figures that the page shows begin."""
 
 
 def page(results: Mapping[str, Any]) -> str:
     """The page. results: of all benchmarks, by their names."""
-    parts = [_peers(results["peers"]), _speed(results), _accuracy(results["accuracy"]), _gpu(results["gpu"])]
+    parts = [
+        _peers(results["peers"]),
+        _scale(results),
+        _recovery(results),
+        _stragglers(results["race"]),
+        _accuracy(results["accuracy"]),
+        _hostile(results["hostile"]),
+        _gpu(results["gpu"]),
+    ]
     return "\n".join([HEAD, *parts])
 
 
@@ -33,105 +42,129 @@ def _peers(found: Peers) -> str:
     if not (found.rounds and found.failures and found.image_files):
         return ""
     where = found.rounds.where
-    versions = ", ".join(
-        f"{name} {where.versions[name]}" for name in ("flwr", "nvflare", "pfl", "peft", "open_clip_torch")
-    )
+    peers = ", ".join(f"{name} {where.versions[name]}" for name in PEERS)
+    fast, plain = (median(found.image_files.rates(work)) for work in (image_files.ONE_CORE, image_files.PILLOW))
     return f"""## Beside other products
 
+`python -m benchmarks peers` (Linux, root) gives each product the same work in turn, with the best settings that we
+found. Figures are medians. {_measured(where)} Peers: {peers}.
+
 {summary(found.rows())}
-`python -m benchmarks peers` gives each product the same work in turn, each peer with the best settings that we found.
-Figures are medians over rounds or turns; the details list every run. Measured on {where.date}, {_machine(where)},
-with {versions}.
+- In a round, four client processes add 1.0 to a model of 2 MiB. A folder works only on one machine, so S3 is the fair
+  comparison for a deployment. Only NVFLARE uses TLS here. Flower starts a process for each task.
+- A simulated client takes one step with a linear head. pfl-research sums updates in memory. Quorate stores, checks and
+  records each one, so that a run can resume and be audited.
+- LoRA trains ViT-B/32 on one CPU thread.
+- The images are 500-pixel JPEGs for the bundled `small`, with the extra `fast` already loaded. One core decodes
+  {fast:.0f} per second with it and {plain:.0f} without. This machine's speed varies by a third.
 
-- In [a round]({DETAILS}#overhead-of-a-round), four client processes add 1.0 to a model of 2 MiB. Workers on other
-  machines need S3, which adds five uploads and eight downloads over HTTP.
-- [A simulated client]({DETAILS}#simulated-clients) takes one step with a linear head. Quorate stores, checks and
-  records each update, so that a run resumes after a crash. That limits its speed.
-- [LoRA]({DETAILS}#lora-inside-the-image-tower) trains ViT-B/32 on one CPU thread.
-- {_decoding(found.image_files)}
-
-Time from [a failure]({DETAILS}#the-next-round-after-a-failure) to the next round, one run each:
+Time from a failure to the next round, one run each. A round may close one second after three of four clients have
+answered, except in the last row.
 
 {failures.summary(found.failures)}"""
 
 
-def _decoding(found: image_files.ImageFiles) -> str:
-    rate, plain = (median(found.rates(work)) for work in (image_files.ONE_CORE, image_files.PILLOW))
-    times = found.times(image_files.ALL_CORES, image_files.ONE_CORE)
-    return f"""[The image files]({DETAILS}#from-image-files-to-features) are JPEGs of 500 pixels. One core decodes and
-  resizes {plain:.0f} per second, or {rate:.0f} with the extra `fast` ({_goal(rate, image_files.PER_CORE)}).
-  The table is for a worker that has loaded the extra.
-  {found.where.cores} cores are {times:.2f} times as fast ({_goal(times, image_files.SCALING)})."""
-
-
-def _speed(results: Mapping[str, Any]) -> str:
-    rows = [
-        [f"[{what}]({DETAILS}#{anchor})", figure, _version(results[name].where), _machine(results[name].where)]
-        for name, what, anchor, figure in _figures(results)
-    ]
-    return f"""## Speed, size and recovery
-
-Each link leads to the method. Lines that name an earlier version were {gpu.NOT_MEASURED}, {__version__}.
-
-{table(["what", "figure", "version", "machine"], rows)}"""
-
-
-def _figures(results: Mapping[str, Any]) -> list[tuple[str, str, str, str]]:
-    """For each line: the benchmark, what it shows, the anchor of its details, and the figure."""
+def _scale(results: Mapping[str, Any]) -> str:
+    alone, together = results["crowd"].walks
+    single, shared = (median(v.whole for v in walk.versions[1:]) for walk in (alone, together))
     few, *_, many = results["memory"].costs["all"]
-    return [
-        ("throughput", "asynchronous updates of 2 MiB through S3", "updates-per-second-through-the-real-stack",
-         f"{median(r.updates for r in results['throughput'].repetitions):.0f} per second"),
-        ("crowd", "a version with 500 of 10,000 clients, `fedclip`", "a-crowd-10000-clients-in-one-process",
-         f"{median(v.whole for v in results['crowd'].walks[-1].versions[1:]):.1f} s"),
-        ("memory", f"memory with {few.clients} and {many.clients:,} clients",
-         "memory-time-per-update-and-disk-by-number-of-clients", f"{few.peak_mb:.0f} and {many.peak_mb:.0f} MB"),
-        ("epoch", "an epoch on cached features, against both towers in each step", "what-it-saves-to-encode-once",
-         f"{results['epoch'].faster:.0f} times as fast"),
-        ("race", "FedBuff against synchronous rounds, with stragglers",
-         "time-to-target-under-stragglers-in-virtual-time",
-         f"{race.times_faster(results['race'], 'FedBuff', 'synchronous')[0]:.1f} times as fast"),
-        ("recovery", "a worker is killed, until its task runs again", "after-a-failure",
-         f"{median(results['recovery'].worker):.1f} s"),
-        ("chaos", f"{len(results['chaos'].blows)} random faults in a running stack",
-         "chaos-what-a-running-stack-survives", f"{len(results['chaos'].violations)} violations"),
-    ]  # fmt: skip
+    faster = {c.adapter: median(c.faster(0)) for c in results["many"].cases if (c.dim, c.epochs) == (512, 1)}
+    encode, soak = results["encode"], results["soak"]
+    growing = ", ".join(series.what for series in soak.series if not series.flat)
+    lines = {
+        "throughput": f"Two workers deliver {median(r.updates for r in results['throughput'].repetitions):.0f} "
+        "asynchronous updates of 2 MiB per second through S3.",
+        "crowd": f"With `fedclip`, a version with 500 of 10,000 clients takes {single:.1f} s, or {shared:.1f} s with "
+        f"{together.clients_per_task} clients per task.",
+        "many": f"Training 64 clients together is {faster['linear']:.1f} times as fast for linear heads, and "
+        f"{faster['gate']:.1f} times for gates (features of length 512).",
+        "memory": f"One process peaks at {few.peak_mb:.0f} MB with {few.clients} clients, and {many.peak_mb:.0f} MB "
+        f"with {many.clients:,}.",
+        "encode": f"ViT-B/32 encodes {encode.images / encode.seconds:.0f} files per second, and is busy "
+        f"{100 * encode.busy_s / encode.seconds:.0f} % of that time.",
+        "epoch": f"An epoch of FedCLIP on cached features is {results['epoch'].faster:.0f} times as fast as one that "
+        "runs both towers, not counting the first encoding.",
+        "soak": f"In {soak.minutes:.0f} minutes of `make soak` ({soak.versions:,} versions), memory, Redis keys and "
+        f"objects stayed flat{f', except {growing}' if growing else ''}.",
+    }
+    return "## Scale\n\n" + "".join(f"- {text} {_measured(results[name].where)}\n" for name, text in lines.items())
 
 
-def _accuracy(found: Scores) -> str:
-    rows = [accuracy_page.score_row(found, method)[:4] for method in METHODS]
-    return f"""## Accuracy
+def _recovery(results: Mapping[str, Any]) -> str:
+    recovery, chaos = results["recovery"], results["chaos"]
+    longest = max(longest for _, _, longest, _ in chaos.table())
+    return f"""## Recovery
 
-The demo: 12 owners of icons, emoji that nobody trains on, and the bundled CLIP `small`. Percent, mean ± half of the
-95 % interval over five seeds (three for `lora`), on version {_version(found.where)}.
+The task of a killed worker runs again after {median(recovery.worker):.1f} s. A standby takes over from a killed
+orchestrator after {median(recovery.standby):.1f} s. {_measured(recovery.where)}
+
+`make chaos` kills, freezes, slows and disconnects parts of a running stack, and audits every run. In
+{chaos.minutes:.0f} minutes, {len(chaos.blows)} faults caused {len(chaos.violations)} violations, and the longest
+recovery took {longest:.1f} s. {_measured(chaos.where)}
+"""
+
+
+def _stragglers(found: race.Race) -> str:
+    rows = [[mode, f"{rounds['in_flight']}", *race_page.until(found, mode)[::2]] for mode, rounds in race.MODES.items()]
+    middle, low, high = race.times_faster(found, "FedBuff", "synchronous, 20")
+    return f"""## Stragglers
+
+With 20 clients in flight on both sides, FedBuff reaches the target **{middle:.1f} times** ({low:.1f} to {high:.1f}) as
+fast as synchronous rounds. {_measured(found.where)}
+
+![Accuracy over virtual time, a line per mode](images/race.png)
+
+Sixty simulated owners, each with 2 of 40 classes, train a linear head on synthetic points. The slowest takes about ten
+times as long as the median. The noise was chosen so that the synchronous mode needs about a minute, and the learning
+rate was tuned for that mode.
+
+{table(["mode", "in flight", f"virtual seconds to {100 * race.TARGET:.0f} %", "uploads"], rows)}
+Clients use SGD. With AdamW, FedBuff did much worse, probably because fast owners keep suppressing the classes that they
+lack.
+"""
+
+
+def _accuracy(found: accuracy.Scores) -> str:
+    rows = [accuracy_page.score_row(found, method)[:4] for method in accuracy.METHODS]
+    return f"""## Accuracy on icons
+
+The demo with `defaults: 0.3`: 12 owners, held-out emoji and the bundled `small`, in percent. `promptfl` and `lora` have
+three seeds and 10 versions instead of 40. [Photographs](photos.md) has today's defaults. {_measured(found.where)}
 
 {table(["method", "mean of the owners", "worst owner", "emoji"], rows)}
-The details have [more methods]({DETAILS}#accuracy-on-icons), [learning rates]({DETAILS}#learning-rates) and
-[aggregators under attack]({DETAILS}#hostile-owners). [Studies](studies.md) test the claims of each paper.
+With two images per class, these defaults let the linear head memorise them, and `ridge` favours large classes.
+"""
+
+
+def _hostile(held: hostile.Held) -> str:
+    rows = [
+        [rule, *(f"{100 * mean(held.found[attack][rule].values()):.0f}" for attack in hostile.ATTACKS)]
+        for rule in hostile.RULES
+    ]
+    return f"""## Hostile owners
+
+Accuracy of the honest owners in percent, when two of ten attack `fedavg` on drawn images for ten versions. The linear
+head then used AdamW, so `bound: 1.0` and `tau: 0.5` may not suit today's defaults. {_measured(held.where)}
+
+{table(["aggregator", *hostile.ATTACKS], rows)}
+*Same push* steers every version towards one class. *Blow* is an update a million times too long. *False weight* is a
+sign flip that claims a million times the images. Intervals are ± 2 to 6 points. The owners are alike; if they differ,
+`median` and `krum` mistake honest ones for hostile.
 """
 
 
 def _gpu(found: gpu.Card) -> str:
-    if found.version == __version__:
-        rows = [[r.what, r.precision, f"{r.figure:,.0f} {r.unit}"] for r in found.rates if r.what in ON_A_GPU]
-        figures = table(["what", "precision", "figure"], rows)
-    else:
-        figures = f"Encoding and training on a GPU were **{gpu.NOT_MEASURED}**."
+    shown = (rate for rate in found.rates if rate.what.startswith(ON_A_GPU) and rate.precision != "fp16")
+    rows = [[rate.what, rate.precision, f"{rate.figure:,.0f} {rate.unit}"] for rate in shown]
+    age = "" if found.version == __version__ else f" They were **{gpu.NOT_MEASURED}**; see [GPUs](gpus.md)."
     return f"""## On a GPU
 
-{figures}
-[The details]({DETAILS}#on-a-gpu) have the figures of version {found.version} on one {found.device}.
-`python -m scripts.bench_gpu` measures them in at most ten minutes.
-"""
+These figures are from release {found.version} on one {found.device}, with random weights.{age}
+`python -m scripts.bench_gpu` measures them in ten minutes.
+
+{table(["what", "precision", "figure"], rows)}"""
 
 
-def _goal(value: float, least: float) -> str:
-    return f"goal {least:g}, {verdict(-value, -least)}"
-
-
-def _version(where: Where) -> str:
-    return where.versions.get("quorate-clip") or where.versions["quorate"]
-
-
-def _machine(where: Where) -> str:
-    return f"{where.cpu.replace('(R)', '').removesuffix(' Processor')}, {where.cores} cores"
+def _measured(where: Where) -> str:
+    cpu = where.cpu.replace("(R)", "").removesuffix(" Processor")
+    return f"_({release(where)}, {cpu}, {where.cores} cores)_"

@@ -1,4 +1,4 @@
-"""Writes docs/benchmarks.md and docs/benchmark-details.md from the saved results."""
+"""Writes docs/benchmarks.md from the saved results, and makes the full report of `python -m benchmarks details`."""
 
 from collections.abc import Callable
 from pathlib import Path
@@ -48,35 +48,49 @@ MOST_S, MOST_MS = 0.3, 15.0
 
 HEAD = """# Benchmarks in detail
 
-The method and all figures of each measurement; [Benchmarks](benchmarks.md) sums them up. The line under each section
-names the date, the commit, the machine, its load before the measurement, and the versions.
+The method, goal and figures of each measurement. The line under each section names the date, the commit, the machine,
+its load before the measurement, and the versions.
 """
 
 
 def write() -> None:
-    """Both pages, from all results."""
-    readers = {
+    """Write docs/benchmarks.md."""
+    PAGE.write_text(overview.page(_results()), encoding="utf-8")
+
+
+def details() -> str:
+    """The full report, as Markdown."""
+    sections = _sections()
+    parts = [sections[name][1](found) for name, found in _results().items()]
+    return "\n".join([HEAD, *parts, tuning.section(tuning.read(RESULTS / "tuning.json"))])
+
+
+def _sections() -> dict[str, tuple[Any, Callable[[Any], str]]]:
+    """For each benchmark, the model of its results and what reports them."""
+    return {
         "peers": (Peers, peers.section),
-        "overhead": (Overhead, _overhead), "throughput": (Throughput, load_page.throughput),
-        "embedded": (Embedded, _embedded), "many": (Many, batched_training.section),
-        "crowd": (Crowded, many_clients.section), "encode": (Encode, encode.section), "epoch": (Epoch, epoch.section),
-        "memory": (Memory, load_page.memory), "race": (Race, race_page.section),
+        "overhead": (Overhead, _overhead),
+        "throughput": (Throughput, load_page.throughput),
+        "embedded": (Embedded, _embedded),
+        "many": (Many, batched_training.section),
+        "crowd": (Crowded, many_clients.section),
+        "encode": (Encode, encode.section),
+        "epoch": (Epoch, epoch.section),
+        "memory": (Memory, load_page.memory),
+        "race": (Race, race_page.section),
         "recovery": (Recovery, recovery.section),
-        "chaos": (Chaos, load_page.chaos), "soak": (Soak, load_page.soak),
+        "chaos": (Chaos, load_page.chaos),
+        "soak": (Soak, load_page.soak),
         "accuracy": (Scores, accuracy_page.section),
-        "hostile": (Held, hostile.section), "first_run": (FirstRun, _first_run),
+        "hostile": (Held, hostile.section),
+        "first_run": (FirstRun, _first_run),
         "gpu": (Card, gpu.section),
-    }  # fmt: skip
-    parts, results = [HEAD], {}
-    for name, (model, section) in readers.items():
-        if (found := _found(RESULTS / f"{name}.json", model)) is not None:
-            results[name] = found
-            parts.append(section(found))  # type: ignore[operator]
-        if name == "accuracy":
-            parts.append(tuning.section(tuning.read(RESULTS / "tuning.json")))
-    PAGE.parent.mkdir(exist_ok=True)
-    PAGE.write_text(overview.page(results), encoding="utf-8")
-    PAGE.with_name(overview.DETAILS).write_text("\n".join(parts), encoding="utf-8")
+    }
+
+
+def _results() -> dict[str, Any]:
+    found = {name: _found(RESULTS / f"{name}.json", model) for name, (model, _) in _sections().items()}
+    return {name: results for name, results in found.items() if results is not None}
 
 
 MISSING: dict[Any, Callable[[Any], list[Any]]] = {

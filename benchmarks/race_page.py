@@ -1,4 +1,4 @@
-"""The race's section of docs/benchmark-details.md."""
+"""The race's section of the full report."""
 
 import json
 
@@ -29,7 +29,7 @@ def section(found: Race) -> str:
     """The table and what to make of it."""
     return f"""## Time to target under stragglers, in virtual time
 
-![Accuracy over virtual time, a line per mode](images/race.png)
+![Accuracy over virtual time, a line per mode](docs/images/race.png)
 
 Lines are means over the seeds, bands are one standard deviation on either side, and dashed lines show the same mode
 with other numbers.
@@ -94,10 +94,11 @@ def _row(found: Race, mode: str) -> list[str]:
     lag = _pm(values(found, mode, "staleness"), 2)
     arrival = MODES[mode].get("refill") == "at_arrival"
     little = f"{littles(mode):.1f}" if arrival else ""
-    return [mode, *_until(found, mode), _pm(final, 1), _pm(wasted, 1), lag, little]
+    return [mode, *until(found, mode), _pm(final, 1), _pm(wasted, 1), lag, little]
 
 
-def _until(found: Race, mode: str) -> list[str]:
+def until(found: Race, mode: str) -> list[str]:
+    """Seconds to the target, times faster than the baseline, and uploads until then."""
     missed = sum(course.to_target_s is None for course in found.courses[mode].values())
     if missed:
         return [f"missed by {missed} of {len(SEEDS)}", "", ""]

@@ -57,7 +57,7 @@ def measure() -> Recovery:
 
 
 def section(found: Recovery) -> str:
-    """Its part of docs/benchmark-details.md."""
+    """Its part of the full report."""
     rows = [
         ["worker killed in training, until its task runs again", *_cells(found.worker, AGAIN_S)],
         ["orchestrator killed, until one started with `--resume` owns the run", *_cells(found.resume, RESUMED_S)],

@@ -1,9 +1,9 @@
-"""`python -m benchmarks.study METHOD ...`: a method against FedAvg and its own ablations; writes docs/studies.md.
+"""`python -m benchmarks.study NAME ...`: compare a method with FedAvg and its own ablations, and print the tables.
 
 A study is a file of benchmarks/studies/ with a STUDY (cvlc.py changes one part of an experiment and adds a measure of
 its own, perada.py has overrides of another experiment, licfl.py has data of its own). Each run's result is kept by
-commit, arm and seed, so the same command continues an interrupted study. The page shows the newest complete one. A
-study may take 15 minutes.
+commit, arm and seed, so the same command continues an interrupted study. A study may take 15 minutes. The verdicts in
+the documentation come from benchmarks/claims.py.
 """
 
 import importlib
@@ -25,14 +25,9 @@ from quorate.infra import logs, settings
 from quorate.schemas.run_records import Event
 
 RESULTS = Path(__file__).parent / "results"
-PAGE = Path(__file__).parent.parent / "docs" / "studies.md"
-HEAD = """# Studies of methods
-
-Each study compares a method with FedAvg and with the method itself without one of its parts. `make bench-methods
-METHOD=x` (`python -m benchmarks.study`) measures it and writes its section, whatever the result. Figures are means ±
-half of the 95 % interval over five seeds (Student t), 0 to 4 unless others are named. Differences are paired by seed.
-An interval without 0 is significant at 95 %, not corrected for the number of comparisons.
-All runs have `defaults: 0.3`, so the methods train without `auto_steps`.
+LEGEND = """\
+Figures are means ± half of the 95 % interval over the seeds (Student's t), with `defaults: 0.3`. Differences are paired
+by seed. Bold ones are significant at 95 %, not corrected for the number of comparisons.
 """
 
 Arm = Callable[[int, Path], dict[str, float]]
@@ -43,15 +38,13 @@ Arm = Callable[[int, Path], dict[str, float]]
 class Study:
     """claim: of the paper. setting, baseline: here. arms: by name. pairs: (arm, other, number) that are compared.
 
-    read: a sentence about what the measured numbers show. seeds: none of them was used to choose a setting.
-    notes: what else is known and not in the table.
+    seeds: none of them was used to choose a setting. notes: what else is known and not in the table.
     """
 
     claim: str
     setting: str
     arms: dict[str, Arm]
     pairs: tuple[tuple[str, str, str], ...]
-    read: Callable[["Studied"], str]
     seeds: tuple[int, ...] = SEEDS
     notes: str = ""
 
@@ -66,32 +59,10 @@ class Studied(Kept):
         """One number by seed. Raises KeyError if it was not measured."""
         return [numbers[number] for _, numbers in sorted(self.arms[arm].items())]
 
-    @property
-    def runs(self) -> list[float]:
-        """Wall seconds of every run."""
-        return [s for arm in self.seconds.values() for s in arm.values()]
-
     def difference(self, arm: str, other: str, number: str) -> tuple[float, float]:
         """Mean of how much the first is above the other, paired by seed, and half of its 95 % interval."""
         pairs = zip(self.values(arm, number), self.values(other, number), strict=True)
         return interval([a - b for a, b in pairs])
-
-    def verdict(self, arm: str, other: str, number: str) -> str:
-        """Whether the first is `above` or `below` the other at 95 %; empty if they are not told apart."""
-        middle, half = self.difference(arm, other, number)
-        return "" if abs(middle) <= half else "above" if middle > 0 else "below"
-
-
-def differences(pairs: Iterable[tuple[str, str, str]]) -> Callable[[Studied], str]:
-    """A `read` for a study: which of its pairs differ at 95 %, and how."""
-
-    def read(found: Studied) -> str:
-        verdicts = ((first, found.verdict(first, other, number), other, number) for first, other, number in pairs)
-        told = [f"{first} is {verdict} {other} in *{number}*" for first, verdict, other, number in verdicts if verdict]
-        rest = "nothing else of the table is told apart" if told else "none of the compared arms are told apart"
-        return "At 95 %: " + "; ".join([*told, rest]) + "."
-
-    return read
 
 
 def measure(study: Study, path: Path, cache: Path) -> Studied:
@@ -108,7 +79,7 @@ def measure(study: Study, path: Path, cache: Path) -> Studied:
 
 
 def published(study: Study, path: Path) -> Studied | None:
-    """The newest complete results, so that the page does not lose any during a measurement."""
+    """The newest complete results, which a measurement under way does not hide."""
     return saved_results.newest(path, Studied, lambda found: _complete(study, found))
 
 
@@ -142,45 +113,33 @@ def there() -> list[str]:
     return sorted(m.name for m in pkgutil.iter_modules(studies.__path__))
 
 
-def write() -> None:
-    """docs/studies.md, from the results that are complete.
-
-    Of a study that has none in its present form, what stands there stays: it names the commit that it was measured at.
-    """
-    standing = sections(PAGE.read_text(encoding="utf-8")) if PAGE.exists() else {}
-    for name in there():
-        if found := published(load(name), RESULTS / f"study_{name}.json"):
-            standing[name] = section(name, load(name), found)
-    PAGE.write_text("\n".join([HEAD, *(standing[name] for name in there() if name in standing)]), encoding="utf-8")
-
-
-def sections(page: str) -> dict[str, str]:
-    """The parts of the page, by study."""
-    parts = [f"## {part.rstrip()}\n" for part in page.split("\n## ")[1:]]
-    return {part.split()[1]: part for part in parts}
+def stored(name: str) -> Studied | None:
+    """The newest complete results of the study of that name."""
+    return published(load(name), RESULTS / f"study_{name}.json")
 
 
 def section(name: str, study: Study, found: Studied) -> str:
-    """Its part of the page."""
+    """The setting and all tables of a study, as Markdown."""
     numbers = list(dict.fromkeys(n for arm in study.arms for n in _first(found, arm)))
-    rows = [[arm, *(_cell(found, arm, n) for n in numbers), f"{interval(list(found.seconds[arm].values()))[0]:.1f}"]
-            for arm in study.arms]  # fmt: skip
-    differences = [[f"{a} - {b}", n, "{:+.2f} ± {:.2f}".format(*found.difference(a, b, n))] for a, b, n in study.pairs]
-    notes = f"**Not in the table.** {study.notes}\n\n" if study.notes else ""
+    rows = [[arm, *(_cell(found, arm, n) for n in numbers)] for arm in study.arms]
+    differences = [[f"{a} - {b}", n, _difference(*found.difference(a, b, n))] for a, b, n in study.pairs]
+    notes = f"**Notes.** {study.notes}\n\n" if study.notes else ""
     return f"""## {name}
 
 **Claim.** {study.claim}
 
 **Setting.** {study.setting}
 
-{table(["arm", *numbers, "s per run"], rows)}
+{LEGEND}
+{table(["arm", *numbers], rows)}
 {table(["difference", "of", "mean and interval"], differences)}
-**What came out.** {study.read(found)}
-
-{notes}{len(found.runs)} runs took {sum(found.runs) / 60:.0f} minutes at the load below.
-
-{place(found.where)}
+{notes}{place(found.where)}
 """
+
+
+def _difference(middle: float, half: float) -> str:
+    text = f"{middle:+.2f} ± {half:.2f}"
+    return f"**{text}**" if abs(middle) > half else text
 
 
 def _first(found: Studied, arm: str) -> dict[str, float]:
@@ -196,13 +155,15 @@ def _cell(found: Studied, arm: str, number: str) -> str:
 
 @click.command(help=__doc__)
 @click.argument("methods", nargs=-1, type=click.Choice(there()))
-def main(methods: tuple[str, ...]) -> None:
+@click.option("--stored", "is_stored", is_flag=True, help="Only print the stored results.")
+def main(methods: tuple[str, ...], is_stored: bool) -> None:
     logs.setup("warning")
     RESULTS.mkdir(exist_ok=True)
-    for name in methods:
-        measure(load(name), RESULTS / f"study_{name}.json", settings.read().cache)
-    write()
-    click.echo(f"wrote {PAGE.relative_to(Path(__file__).parent.parent)}", err=True)
+    for name in methods or there():
+        if methods and not is_stored:
+            measure(load(name), RESULTS / f"study_{name}.json", settings.read().cache)
+        found = stored(name)
+        click.echo(section(name, load(name), found) if found else f"{name} has no complete results\n")
 
 
 if __name__ == "__main__":

@@ -47,7 +47,7 @@ def validation(method: str, seed: int, cache: Path) -> float:
 
 
 def section(found: dict[str, float]) -> str:
-    """Its part of docs/benchmark-details.md."""
+    """Its part of the full report."""
     by: dict[str, list[float]] = defaultdict(list)
     for key, value in found.items():
         by[key.rpartition(" ")[0]].append(100 * value)
@@ -55,8 +55,8 @@ def section(found: dict[str, float]) -> str:
     return f"""## Learning rates
 
 `experiments/demo.yaml` with other learning rates, by the mean accuracy on the clients' *validation* images. The seeds
-({SEEDS[0]} to {SEEDS[-1]}) are not those of the table above. The preset `default` has the learning rate 0.003 and one
-epoch: on drawn images with six of each class per owner, more epochs gained nothing. The owners of the demo have two.
+({SEEDS[0]} to {SEEDS[-1]}) are not those of the accuracy table. The preset `default` has the learning rate 0.003 and
+one epoch: on drawn images with six of each class per owner, more epochs gained nothing. The demo's owners have two.
 
 {table(["`--set method=`", "mean, %", "by seed"], rows)}
 """

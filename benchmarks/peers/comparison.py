@@ -42,13 +42,19 @@ class Row(Frozen):
         return cls(work=work, unit=unit, figures=figures, ratio=ratio, goal=goal)
 
 
+def goals(rows: Sequence[Row]) -> str:
+    """The table of the goals, for the full report."""
+    cells = [[row.work, f"{row.ratio:.2f}", f"{row.goal:.2f}", verdict(row.ratio, row.goal)] for row in rows]
+    return table(["work", "Quorate / best peer", "goal at most", ""], cells)
+
+
 def summary(rows: Sequence[Row]) -> str:
-    """The table."""
-    heads = ["work", "Quorate", "peers", "Quorate / best peer", "goal at most", ""]
+    """The table of docs/benchmarks.md."""
+    heads = ["work", "Quorate", "peers", "Quorate / best peer"]
     cells = [
         [row.work, f"**{row.figures[QUORATE]:.2f} {row.unit}**",
          ", ".join(f"{name} {x:.2f} {row.unit}" for name, x in row.figures.items() if name != QUORATE),
-         f"{row.ratio:.2f}", f"{row.goal:.2f}", verdict(row.ratio, row.goal)]
+         f"{row.ratio:.2f}"]
         for row in rows
     ]  # fmt: skip
     return table(heads, cells)

@@ -112,7 +112,7 @@ def summary(found: Failures) -> str:
 
 
 def section(found: Failures) -> str:
-    """The part of docs/benchmark-details.md."""
+    """The part of the full report."""
     return f"""### The next round after a failure
 
 The same job, in which something happens in round {AT}. Seconds from then until the next round begins, one run each. A
@@ -120,9 +120,6 @@ round may be closed one second after three of four clients have answered, except
 all. Every client has data that nobody else has: for Quorate four sites.
 
 {summary(found)}
-The load at each failure, with that of the product itself, line by line:
-{", ".join(str(run.load) for run in found.runs)}.
-
 {place(found.where)}
 """
 

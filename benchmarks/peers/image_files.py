@@ -190,7 +190,7 @@ def _one_core() -> Iterator[None]:
 
 
 def section(found: ImageFiles) -> str:
-    """The part of docs/benchmark-details.md."""
+    """The part of the full report."""
     rates = {work: median(found.rates(work)) for work in dict.fromkeys(run.work for run in found.runs)}
     scaling, limit = found.times(ALL_CORES, ONE_CORE), found.times(PROGRAMS, PROGRAM)
     rows = [
@@ -219,18 +219,6 @@ Loading takes 0.9 s once, which is about what it saves on {IMAGES:,} files. Up t
 *Decoding* measures the processes that larger machines use; each changes to the extra after three seconds of work, and
 is measured after that. The speed of this virtual machine varies by a third: in another run on 25 December 2026, one
 core decoded 417 files per second (231 without the extra), and two cores were 1.86 times as fast.
-
-These ways were tried (CPU time per file, best of at least five, 24 and 25 December 2026, AMD EPYC). The hash, the pipe
-and the conversion to floats add about 0.5 ms.
-
-| way | time | pixels |
-| --- | --- | --- |
-| decoding by Pillow | 1.6 ms | open_clip's |
-| decoding by simplejpeg (`fast`; upright baseline JPEGs in colour) | 1.2 ms | the same |
-| resizing by Pillow | 2.8 ms | open_clip's |
-| resizing by integer loops that Numba compiles, only the crop (`fast`) | 0.7 ms | the same |
-| resizing by banded matrix products in float64 | 3.3 ms | the same |
-| resizing by cykooz.resizer | 0.4 ms | a fifth of the values differ |
 
 torch resizes three times as fast as Pillow, but one value in 600 differs by one level. That changes the features of a
 trained ResNet-50 by 0.17 %, eight times the rounding of the feature cache, so Quorate keeps Pillow's pixels.

@@ -100,7 +100,7 @@ def _plain(clip: Clip, pixels: torch.Tensor) -> Callable[[], object]:
 
 
 def section(found: LoraTraining) -> str:
-    """The part of docs/benchmark-details.md."""
+    """The part of the full report."""
     rows = [
         [name, f"{BATCH / median(seconds):.1f}", ", ".join(f"{s:.2f}" for s in seconds)]
         for name, seconds in found.by_product().items()

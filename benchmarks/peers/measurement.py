@@ -10,7 +10,7 @@ from pathlib import Path
 
 from benchmarks.machine import ROOT, here
 from benchmarks.peers import failures, image_files, lora, rounds, simulation
-from benchmarks.peers.comparison import Part, Row
+from benchmarks.peers.comparison import Part, Row, goals
 from benchmarks.peers.environments import OURS, PEERS, installed
 from benchmarks.peers.failures import Failures
 from benchmarks.peers.image_files import ImageFiles
@@ -74,7 +74,7 @@ def read(path: Path) -> Peers:
 
 
 def section(found: Peers) -> str:
-    """Its part of docs/benchmark-details.md."""
+    """Its part of the full report."""
     parts = "\n".join(
         [
             *([rounds.section(found.rounds)] if found.rounds else []),
@@ -91,6 +91,7 @@ The same work on Quorate and on its peers, in turn on the same machine, each pee
 run in a network namespace with loopback alone. `python -m benchmarks.peers PART --more` adds a repetition of one part.
 Measure on an idle machine: other work slows the products unequally.
 
+{goals(found.rows())}
 {parts}"""
 
 

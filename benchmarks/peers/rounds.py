@@ -118,16 +118,7 @@ to that of the next one, and the first {WARM} of each run do not count. All prod
 
 With S3 a round takes longer: it uploads 2 MiB five times and downloads them eight times ([the
 parts](#overhead-per-version-through-the-real-stack)). The two cores are the limit, because MinIO runs on them too.
-These set-ups ran in turn (medians of three runs of 70 rounds, 25 December 2026, AMD EPYC):
-
-| set-up | s per round | CPU time of all processes, s | of it MinIO, s |
-| --- | --- | --- | --- |
-| MinIO's defaults, as in compose.yaml | 0.148 | 0.219 | 0.083 |
-| MinIO without MD5 and direct I/O, as in `quorate up` | 0.136 | 0.198 | 0.065 |
-| a prototype that adds transfers in threads, blocks of 1 MiB and hiredis | 0.120 | 0.183 | 0.063 |
-
-The prototype misses the goal too. Quorate keeps the fixed order of transfers, on which its crash tests rely, and the
-small blocks, which slow lines need.
+Quorate transfers in a fixed order, on which its crash tests rely, and in small blocks, which slow connections need.
 
 Before the first round the limit is torch, which `quorate up` loads once for all workers, and `quorate run` once more.
 

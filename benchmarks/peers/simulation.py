@@ -70,7 +70,7 @@ def _run(python: Path, product: str, job: tuple[str | Path, ...]) -> Run:
 
 
 def section(found: Simulation) -> str:
-    """The part of docs/benchmark-details.md."""
+    """The part of the full report."""
     by = found.by_product()
     rows = [
         [product, f"{ASKED / median(by[product]):.0f}" if product in by else "not measured",
@@ -88,20 +88,6 @@ pfl-research adds each update to a sum in memory. Quorate treats a simulated cli
 resumes after a crash and can be audited: it gets grants, its update is a file with a hash, and the journal records it.
 In a profile, training takes a fifth of the CPU time, writing the updates a fifth, and reading and checking them a
 quarter. Selecting examples, the commit, and tasks with their grants take about a tenth each.
-
-Leaving parts out shows the most that changing them could gain (one process, two runs of 20 rounds, 25 December 2026,
-AMD EPYC):
-
-| what runs | s per round |
-| --- | --- |
-| everything | 0.61 |
-| updates stay in memory, without any files | 0.50 |
-| the same without Python's garbage collector | 0.45 |
-| training alone | 0.11 |
-
-So one file per task would not reach the goal, and training on one core already takes longer than the goal allows. More
-workers do not reach it either, because the orchestrator alone needs 0.3 s of CPU time per round. That would take a
-second engine, without checks and records per client.
 
 {table(["product", "clients per second", "s per round, each repetition"], rows)}
 {place(found.where)}

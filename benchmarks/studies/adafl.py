@@ -7,7 +7,7 @@ from statistics import mean, stdev
 from typing import Any, NamedTuple
 
 from benchmarks import process, race
-from benchmarks.study import Arm, Studied, Study, course
+from benchmarks.study import Arm, Study, course
 from quorate.schemas.base import Choice
 from quorate.schemas.experiment import Experiment
 
@@ -93,17 +93,6 @@ PAIRS = tuple(
 )
 
 
-def read(found: Studied) -> str:
-    """The conclusions, from the intervals."""
-    verdicts = {number: list[str]() for number in NUMBERS}
-    for first, other, number in PAIRS:
-        if verdict := found.verdict(first, other, number):
-            verdicts[number].append(f"{first} is {verdict} {other}")
-    fewer = 100 * (1 - mean(found.values("adafl", TO_TARGET)) / mean(found.values("uniform, 0.3", TO_TARGET)))
-    summary = "; ".join(f"*{number}*: {', '.join(pairs) or 'nothing'}" for number, pairs in verdicts.items())
-    return f"adafl needs {fewer:.0f} % fewer uploads to the target than uniform, 0.3. Told apart at 95 %: {summary}."
-
-
 STUDY = Study(
     claim="The selector asks clients whose models end far from the merged one more often, and asks a growing "
     "number of clients. It reaches more accuracy than FedAvg, more stably and with less communication "
@@ -121,7 +110,6 @@ STUDY = Study(
     f"chosen on seeds {FRESH[0]} to {FRESH[-1]}.",
     arms=ARMS,
     pairs=PAIRS,
-    read=read,
     seeds=FRESH,
     notes="The growing number saves the uploads, not the attention, and *more stable* is not confirmed. "
     "Attention does little here because an owner counts only nine times in a run and its score moves by a "

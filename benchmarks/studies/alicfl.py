@@ -11,7 +11,7 @@ import numpy as np
 from benchmarks import planted_groups
 from benchmarks.planted_groups import CLASSES, GROUPS, OWNERS
 from benchmarks.point_data import DIM
-from benchmarks.study import Arm, Studied, Study, course
+from benchmarks.study import Arm, Study, course
 
 ROUNDS, NOISE, ETA = 10, 3.0, 0.1
 STEPS = {"small steps": 0.003, "large steps": 0.05}
@@ -63,21 +63,6 @@ PAIRS = tuple(
 )
 
 
-def read(found: Studied) -> str:
-    """The conclusions, from the intervals."""
-    return " ".join(_conclusion(found, steps, number) for steps in STEPS for number in NUMBERS)
-
-
-def _conclusion(found: Studied, steps: str, number: str) -> str:
-    verdicts: dict[str, list[str]] = {"above": [], "below": [], "not told apart from": []}
-    for first, other, compared in PAIRS:
-        if compared == number and first == named("alicfl, loss", steps):
-            verdict = found.verdict(first, other, number) or "not told apart from"
-            verdicts[verdict].append(other.removesuffix(f", {steps}"))
-    summary = "; ".join(f"{verdict} {' / '.join(others)}" for verdict, others in verdicts.items() if others)
-    return f"{steps.capitalize()}, *{number}*: alicfl by loss is, at 95 %, {summary}."
-
-
 STUDY = Study(
     claim="In every round, each cohort chooses a server rule among FedAvg, FedAdagrad, FedYogi and FedAdam. The "
     "cohorts then reach more accuracy, and faster, than with any single rule or with one model for all "
@@ -91,7 +76,6 @@ STUDY = Study(
     "which rewards speed.",
     arms=ARMS,
     pairs=PAIRS,
-    read=read,
     notes="If you know how large the clients' steps are, choose the rule for them; `selection: loss` is for "
     "those who do not, and it costs some rounds, because it tries each rule once. It judges by the "
     "training losses that clients report anyway, and with large steps these mislead: on seed 100 the loss "

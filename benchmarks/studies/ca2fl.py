@@ -4,11 +4,10 @@ import tempfile
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from statistics import mean
 from typing import Any
 
 from benchmarks import process, race
-from benchmarks.study import Arm, Studied, Study
+from benchmarks.study import Arm, Study
 from quorate.orchestrator.aggregators.ca2fl import Ca2fl, CalibratedFold
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.run import execute
@@ -120,24 +119,6 @@ COMPARED = (
 )
 
 
-def read(found: Studied) -> str:
-    """The conclusions, from the intervals."""
-    times = mean(found.values("FedBuff", TO_TARGET)) / mean(found.values("ca2fl", TO_TARGET))
-    summary = "; ".join(against(found, first, other) for first, other in COMPARED)
-    return f"To {100 * TARGET:g} % FedBuff takes {times:.1f} times as long as ca2fl (of the means). At 95 %: {summary}."
-
-
-def against(found: Studied, first: str, other: str) -> str:
-    """In which numbers one is told apart from another, and how."""
-    verdicts: dict[str, list[str]] = {"better": [], "worse": []}
-    for number in NUMBERS:
-        if verdict := found.verdict(first, other, number):
-            wanted = "below" if number in (TO_TARGET, UPLOADS) else "above"
-            verdicts["better" if verdict == wanted else "worse"].append(f"*{number}*")
-    parts = [f"{word} than {other} in {', '.join(numbers)}" for word, numbers in verdicts.items() if numbers]
-    return f"{first} is {' and '.join(parts) or f'not told apart from {other}'}"
-
-
 STUDY = Study(
     claim="In asynchronous training with a buffer, fast clients answer more often than slow ones that have other "
     "data. Updates that are calibrated by everybody's cached last update converge faster than FedBuff and "
@@ -157,7 +138,6 @@ STUDY = Study(
     "owners with the fewest counted updates.",
     arms=ARMS,
     pairs=tuple((first, other, number) for first, other in COMPARED for number in NUMBERS),
-    read=read,
     notes="Most of the gain comes from the cache. The slow third of the owners stays below the mean of all, by "
     "3.6 ± 3.3 points in place of FedBuff's 10.4 ± 3.3, so the bias shrinks and does not vanish. `ca2fl` "
     "refuses a discount for staleness because the discount showed no effect.",

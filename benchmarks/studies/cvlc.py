@@ -9,7 +9,7 @@ import numpy as np
 import torch
 
 from benchmarks import process, race
-from benchmarks.study import Arm, Studied, Study
+from benchmarks.study import Arm, Study
 from quorate.schemas.base import Choice
 from quorate.workers.codecs.cvlc import Cvlc
 
@@ -101,32 +101,6 @@ PAIRS = tuple(
 )
 
 
-def read(found: Studied) -> str:
-    """The conclusions, from the intervals."""
-    saved = ", ".join(
-        "{:.1f} and {:.1f} % at i^{}".format(*(mean(found.values(law, f"% less, {r}")) for r in RANGES), alpha)
-        for law, alpha in zip(LAWS, EXPONENTS, strict=True)
-    )
-    verdicts: dict[str, list[str]] = {"above": [], "below": []}
-    for first, other, number in PAIRS:
-        if verdict := found.verdict(first, other, number):
-            verdicts[verdict].append(f"{first} and {other} in *{number}*")
-    summary = "; ".join(f"{verdict}: {', '.join(pairs) or 'nothing'}" for verdict, pairs in verdicts.items())
-    return (
-        "At an equal error the search takes less traffic than the best code of one length that also has a range per "
-        f"packet, and than one with one range for all, by {saved} (less than 0: more). In training, to {TARGET:g} %, "
-        "it sends "
-        f"{' and '.join(_against_best(found, bits) for bits in (TIGHT, WIDE))} (by the means). "
-        f"Told apart at 95 %, the first from the second: {summary}."
-    )
-
-
-def _against_best(found: Studied, bits: float) -> str:
-    sent = {code: mean(found.values(f"{code}, {bits:g} bits", TO_TARGET)) for code in CODES}
-    best = min((code for code in CODES if code.endswith("codes")), key=lambda code: sent[code])
-    return f"{100 * (1 - sent['cvlc'] / sent[best]):.1f} % less than {best} at {bits:g} bits per number"
-
-
 STUDY = Study(
     claim="Codes whose length follows the rank of a number reach the accuracy of the best code of one length "
     "with 16.67 to 41.61 % less traffic, or 1.50 to 5.44 % more accuracy with the same traffic (CIFAR-10, "
@@ -143,7 +117,6 @@ STUDY = Study(
     f"every {EVERY} versions) reaches the target, or all of it.",
     arms=ARMS,
     pairs=PAIRS,
-    read=read,
     notes="The claim is not confirmed in training. On flat spectra the search loses, because the paper's bound, "
     "by which the plan is chosen, overestimates the error of codes with few bits there. An update of "
     "524,288 numbers (2 MB) takes 0.11 to 0.22 s to encode and up to 0.04 s to decode (2 cores, 27 "

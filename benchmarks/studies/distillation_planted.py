@@ -5,7 +5,7 @@ from pathlib import Path
 from typing import Any
 
 from benchmarks.planted_styles import divided, measure, styled
-from benchmarks.study import Arm, Study, differences
+from benchmarks.study import Arm, Study
 
 ROUNDS = 5
 RECIPE = {"lr": 1e-2, "epochs": 2}
@@ -44,7 +44,6 @@ STUDY = Study(
     "0.01. Half of the owners train a linear head and half a residual adapter; in *fedavg* all train a linear head.",
     arms=ARMS,
     pairs=PAIRS,
-    read=differences(PAIRS),
     notes="Neither claim is confirmed. Owners are tested on their own classes. With few classes that favours the "
     "personal models of `fedmd`, and learning from the mean scores of all owners works against it. *fedavg* averages "
     "twelve heads where `feddf` averages six, and is no choice for owners with different adapters.",

@@ -7,7 +7,7 @@ from typing import Any
 from benchmarks import icon_owners
 from benchmarks.icon_owners import OWNERS, PUBLIC
 from benchmarks.studies.fedmd import ADAPTERS, ALIKE, SKEWED
-from benchmarks.study import Arm, Study, differences
+from benchmarks.study import Arm, Study
 
 VERSIONS = 12
 """Half of them for each adapter."""
@@ -37,5 +37,4 @@ STUDY = Study(
     "merged gate.",
     arms=ARMS,
     pairs=PAIRS,
-    read=differences(PAIRS),
 )

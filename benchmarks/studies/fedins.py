@@ -6,7 +6,7 @@ from typing import Any
 
 from benchmarks import icon_owners
 from benchmarks.icon_owners import OWNERS
-from benchmarks.study import Arm, Study, differences
+from benchmarks.study import Arm, Study
 
 VERSIONS = 6
 METHODS: dict[str, dict[str, Any]] = {
@@ -41,5 +41,4 @@ STUDY = Study(
     "*one style each* every team owns its icons, so there is no mixture. *fedavg* trains a linear head.",
     arms=ARMS,
     pairs=PAIRS,
-    read=differences(PAIRS),
 )

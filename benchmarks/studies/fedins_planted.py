@@ -5,7 +5,7 @@ from pathlib import Path
 from typing import Any
 
 from benchmarks.planted_styles import divided, measure, styled
-from benchmarks.study import Arm, Study, differences
+from benchmarks.study import Arm, Study
 
 VERSIONS = 6
 RECIPE = {"lr": 1e-2, "epochs": 3, "weight": "uniform"}
@@ -37,6 +37,5 @@ STUDY = Study(
     "`lr: 0.01` in all arms. *one style* is the control without a mixture. *fedavg* trains a linear head.",
     arms=ARMS,
     pairs=PAIRS,
-    read=differences(PAIRS),
     notes="The claim is confirmed: the gain needs both the mixture and trained keys. `inside: true` was not studied.",
 )

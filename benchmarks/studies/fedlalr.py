@@ -5,7 +5,7 @@ from pathlib import Path
 
 from benchmarks import icon_owners
 from benchmarks.icon_owners import OWNERS
-from benchmarks.study import Arm, Studied, Study
+from benchmarks.study import Arm, Study
 
 VERSIONS, ALPHA = 5, 0.1
 LR = 0.001
@@ -33,13 +33,6 @@ ARMS: dict[str, Arm] = {m: partial(arm, m) for m in METHODS}
 PAIRS = tuple(("fedlalr", m, number) for m in METHODS if m != "fedlalr" for number in ("own tests", "held out"))
 
 
-def read(found: Studied) -> str:
-    """The conclusions, from the intervals."""
-    verdicts = ((first, found.verdict(first, other, number), other, number) for first, other, number in PAIRS)
-    told = [f"{first} is {verdict} {other} in *{number}*" for first, verdict, other, number in verdicts if verdict]
-    return "At 95 %: " + "; ".join([*told, "nothing else of the table is told apart"]) + "."
-
-
 STUDY = Study(
     claim="Learning rates that each client adapts by itself, kept together by averaging the moments of AMSGrad, "
     "are better than one rate for all where owners differ (images and text; the paper's numbers could not be read).",
@@ -50,6 +43,5 @@ STUDY = Study(
     "anew.",
     arms=ARMS,
     pairs=PAIRS,
-    read=read,
     notes="FedAvg gained nothing from four or 16 times its learning rate (three other seeds).",
 )

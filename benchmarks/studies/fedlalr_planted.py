@@ -12,7 +12,7 @@ from pydantic import NonNegativeInt
 from benchmarks import icon_owners
 from benchmarks.icon_owners import OWNERS
 from benchmarks.point_data import Points
-from benchmarks.study import Arm, Study, differences
+from benchmarks.study import Arm, Study
 
 VERSIONS = 5
 POINTS = {"owners": OWNERS, "classes": 2 * OWNERS, "per_class": 40, "noise": 1.5}
@@ -71,7 +71,6 @@ STUDY = Study(
     "*fedlalr* of 0.001, 0.01 and 0.1.",
     arms=ARMS,
     pairs=PAIRS,
-    read=differences(PAIRS),
     notes="The gain comes from AMSGrad on each client. Sharing its moments takes three times the bytes, and what it "
     "adds is not told apart from 0.",
 )

@@ -6,7 +6,7 @@ from typing import Any
 
 from benchmarks import icon_owners
 from benchmarks.icon_owners import OWNERS, PUBLIC
-from benchmarks.study import Arm, Study, differences
+from benchmarks.study import Arm, Study
 
 VERSIONS, ALIKE, SKEWED = 6, 10.0, 0.1
 ADAPTERS = {
@@ -47,7 +47,6 @@ STUDY = Study(
     f"*few classes*: Dirichlet({SKEWED}). *held out* are the emoji, for which the shared model of FedMD is zero-shot.",
     arms=ARMS,
     pairs=PAIRS,
-    read=differences(PAIRS),
     notes="Owners of few classes are tested on these classes alone, and the mean scores favour none of them. One epoch "
     "per digest gained 2 points over learning alone where five gained 7 (two other seeds, Dirichlet(10)).",
 )

@@ -7,7 +7,7 @@ from typing import Any
 from benchmarks import planted_groups
 from benchmarks.planted_groups import CLASSES, GROUPS, OWNERS
 from benchmarks.point_data import DIM
-from benchmarks.study import Arm, Studied, Study
+from benchmarks.study import Arm, Study
 
 ROUNDS = 10
 FEW = {"images": 64, "epochs": 1}
@@ -49,22 +49,6 @@ ARMS: dict[str, Arm] = {named(m, s): partial(arm, m, s) for s in SETTINGS for m 
 PAIRS = tuple((named(m, s), named("fedavg", s), "own tests") for s in SETTINGS for m in METHODS if m != "fedavg")
 
 
-def read(found: Studied) -> str:
-    """The conclusions, from the intervals and the worst seed."""
-    exact = {m: [s for s in SETTINGS if min(found.values(named(m, s), "ARI")) == 1] for m in METHODS if m != "fedavg"}
-    better = [s for s in SETTINGS if _low(found, named("licfl", s), named("fedavg", s)) > 0]
-    settings = " and, told that there are three, ".join(f"at {'; '.join(where) or 'none'}" for where in exact.values())
-    return (
-        f"The planted groups were found exactly with all five seeds {settings}. Models of their own beat one for all "
-        f"at 95 % at {'; '.join(better) or 'none'}."
-    )
-
-
-def _low(found: Studied, first: str, other: str) -> float:
-    middle, half = found.difference(first, other, "own tests")
-    return middle - half
-
-
 STUDY = Study(
     claim="Clients whose first updates are alike form cohorts. A model per cohort is better for each client than "
     "one model for all, and nothing more is sent (industrial telemetry; the paper's numbers could not be "
@@ -78,7 +62,6 @@ STUDY = Study(
     "how many groups there are.",
     arms=ARMS,
     pairs=PAIRS,
-    read=read,
     notes="Whether the groups are found depends on the data, not on the clustering: with 38 training images and "
     "three steps, an update says nearly as much about which classes an owner has as about what it calls "
     "them. More images help most, more epochs a little. At Dirichlet 0.3 with 64 images and the number of "

@@ -7,7 +7,7 @@ from statistics import mean
 from typing import Any, NamedTuple
 
 from benchmarks import process, race
-from benchmarks.study import Arm, Studied, Study
+from benchmarks.study import Arm, Study
 from quorate.orchestrator.storage.run_folder import Outcome
 from quorate.schemas.base import Choice
 from quorate.schemas.experiment import Experiment
@@ -116,21 +116,6 @@ PAIRS = (
 )
 
 
-def read(found: Studied) -> str:
-    """The conclusions, from the intervals."""
-    verdicts = {number: list[str]() for number in NUMBERS}
-    for first, other, number in PAIRS:
-        if verdict := found.verdict(first, other, number):
-            verdicts[number].append(f"{verdict} {other}")
-    times = [mean(found.values(f"uniform{how}", TO_TARGET)) / mean(found.values(f"oort{how}", TO_TARGET))
-             for how in ("", ", even")]  # fmt: skip
-    summary = "; ".join(f"*{number}*: {', '.join(others) or 'nothing'}" for number, others in verdicts.items())
-    return (
-        f"oort is {times[0]:.2f} times as fast to the target as uniform, and {times[1]:.2f} times where all weigh "
-        f"alike (by the means). It is told apart at 95 %: {summary}."
-    )
-
-
 STUDY = Study(
     claim="Clients that are chosen by loss, number of images and speed bring a model to an accuracy in 1.2 to "
     "14.1 times less time, and to 1.3 to 9.8 % more accuracy, than clients chosen at random (real data "
@@ -147,7 +132,6 @@ STUDY = Study(
     f"few owners have each class. No setting was chosen on seeds {FRESH[0]} to {FRESH[-1]}.",
     arms=ARMS,
     pairs=PAIRS,
-    read=read,
     seeds=FRESH,
     notes="The gain is in time, not in uploads or final accuracy, and it comes from speed: the statistical "
     "utility adds nothing here, because everybody's images are equally hard. The utility counts images, "

@@ -6,7 +6,7 @@ from typing import Any
 
 from benchmarks import icon_owners
 from benchmarks.icon_owners import OWNERS, PUBLIC
-from benchmarks.study import Arm, Studied, Study
+from benchmarks.study import Arm, Study
 
 VERSIONS, ALPHA = 6, 0.1
 METHODS: dict[str, dict[str, Any]] = {
@@ -28,15 +28,6 @@ ARMS: dict[str, Arm] = {m: partial(arm, m) for m in METHODS}
 PAIRS = tuple(("perada", m, number) for m in METHODS if m != "perada" for number in ("own tests", "held out"))
 
 
-def read(found: Studied) -> str:
-    """The conclusions, from the intervals."""
-    conclusions = []
-    for first, other, number in PAIRS:
-        if verdict := found.verdict(first, other, number):
-            conclusions.append(f"{first} is {verdict} {other} in *{number}*")
-    return "At 95 %: " + "; ".join([*conclusions, "nothing else of the table is told apart"]) + "."
-
-
 STUDY = Study(
     claim="Personal adapters are better than one model for all on the owners' own tests, and distillation on "
     "public images makes the shared adapter generalise better (CheXpert +4.85 %, CIFAR-10-C +5.23 % over the "
@@ -48,7 +39,6 @@ STUDY = Study(
     "nothing, so held out it is zero-shot.",
     arms=ARMS,
     pairs=PAIRS,
-    read=read,
     notes="Distillation cannot change a linear head whose clients weigh alike: its target, the mean of the owners' "
     "logits, is what the mean of their heads gives already. No student agreed better with it than the merged "
     "model. With the adapter `gate` it did not help either: 55.5 % held out, and 56.2 % without it (two other "

@@ -6,7 +6,7 @@ from typing import Any
 
 from benchmarks import icon_owners
 from benchmarks.icon_owners import OWNERS
-from benchmarks.study import Arm, Studied, Study
+from benchmarks.study import Arm, Study
 
 VERSIONS, ALPHA = 5, 0.1
 EPOCHS = {"epochs": 2}
@@ -31,13 +31,6 @@ ARMS: dict[str, Arm] = {m: partial(arm, m) for m in METHODS}
 PAIRS = tuple(("pfedmac", m, "own tests") for m in METHODS if m != "pfedmac")
 
 
-def read(found: Studied) -> str:
-    """The conclusions, from the intervals."""
-    verdicts = [f"{first} is {verdict} {other} in *{number}*" for first, other, number in PAIRS
-                if (verdict := found.verdict(first, other, number))]  # fmt: skip
-    return "At 95 %: " + "; ".join([*verdicts, "nothing else of the table is told apart"]) + "."
-
-
 STUDY = Study(
     claim="Personal models that are rewarded for correlation with the shared one are better than those that are "
     "kept near it, above all if they are sparse (98.95 % on MNIST, 90.90 % on CIFAR-100, personal models).",
@@ -47,7 +40,6 @@ STUDY = Study(
     "steps on each batch. Personal models are tested on the owners' own tests, and the shared one on the emoji.",
     arms=ARMS,
     pairs=PAIRS,
-    read=read,
     notes="Each task starts the personal model anew, so in five versions it learns less than that of `local_only`. "
     "With five times the learning rate it came from 71 to 73 %, and `local_only` had 75 %. Where the correlation "
     "term is stable, it is too small to change anything; `lam: 5` lost 3 points. These are means over two other "

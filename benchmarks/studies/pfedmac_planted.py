@@ -12,7 +12,7 @@ from pydantic import PositiveInt
 from benchmarks import icon_owners
 from benchmarks.icon_owners import OWNERS
 from benchmarks.point_data import DIM, SIDE, Points
-from benchmarks.study import Arm, Study, differences
+from benchmarks.study import Arm, Study
 
 VERSIONS = 5
 POINTS = {"owners": OWNERS, "classes": 8, "per_class": 10, "noise": 1.5, "shared": 8, "own": 4}
@@ -74,7 +74,6 @@ STUDY = Study(
     "*pfedme* is the same method with `shrink` equal to `lam`. *no correlation* leaves the correlation term out.",
     arms=ARMS,
     pairs=PAIRS,
-    read=differences(PAIRS),
     notes="With 16 points of each class, noise of 1 in place of 1.5, and 8 dimensions of each owner's own, owners need "
     "no others: `local_only` had 92 %, *pfedmac* 88 % and *fedavg* 80 % (one other seed).",
 )

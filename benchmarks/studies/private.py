@@ -4,7 +4,7 @@ from functools import partial
 from pathlib import Path
 
 from benchmarks import icon_owners, process
-from benchmarks.study import Arm, Study, differences
+from benchmarks.study import Arm, Study
 
 BUDGETS = {f"epsilon {epsilon}": (f"privacy.epsilon={epsilon}",) for epsilon in (8, 3, 1)}
 TWELVE = ("data={name: icons, hold_out: [emoji]}", "rounds={versions: 5, in_flight: 12, quorum: 12, floor: 12}")
@@ -31,13 +31,12 @@ PAIRS = (
 )
 
 STUDY = Study(
-    claim="Differential privacy per client costs little accuracy if many clients take part ([privacy](privacy.md)).",
+    claim="Differential privacy per client costs little accuracy if many clients take part (docs/privacy.md).",
     setting="`experiments/private.yaml`: the demo's icons dealt to 100 clients, a linear head, 5 versions with secure "
     "aggregation, delta 1e-5. *no noise* only clips. The clipping norm was chosen on the validation images of seed 9. "
     "The *12 clients* are the design teams, with the same settings.",
     arms=ARMS,
     pairs=PAIRS,
-    read=differences(PAIRS),
     notes="The noise does not follow from the seed, so a repetition gives other numbers. Among the 100 clients, one "
     "may train on a variant of a drawing that another tests on.",
 )

@@ -7,7 +7,7 @@ from typing import Any
 
 from benchmarks import icon_owners
 from benchmarks.icon_owners import OWNERS
-from benchmarks.study import Arm, Studied, Study
+from benchmarks.study import Arm, Study
 
 EPOCHS, VERSIONS, IMBALANCE = 2, 5, 20
 GATE = {"adapter": "gate", "lr": 0.003, "weight_decay": 0, "epochs": EPOCHS}
@@ -44,13 +44,6 @@ PAIRS = tuple(
 )
 
 
-def read(found: Studied) -> str:
-    """The conclusions, from the intervals."""
-    verdicts = [(f"{first} is {verdict} {other} in *{number}*") for first, other, number in PAIRS
-                if (verdict := found.verdict(first, other, number))]  # fmt: skip
-    return "At 95 %: " + "; ".join([*verdicts, "nothing else of the table is told apart"]) + "."
-
-
 STUDY = Study(
     claim="An attention adapter, generated samples of rare classes, and low-rank training on a quantised base "
     "reach more accuracy with fewer resources and converge faster (PACS and a second data set; the paper's numbers "
@@ -61,7 +54,6 @@ STUDY = Study(
     "epoch where features are generated. *rare classes*: accuracy on the test images of all owners' rare classes.",
     arms=ARMS,
     pairs=PAIRS,
-    read=read,
     notes="Zero-shot has 59.2 ± 4.0 % on the owners' own tests, so only the whole gate gained anything in five "
     "versions. In 12 versions of five epochs, with one other seed, *fedavg* reached 72 % and *tripleplay* 62 %. "
     "The reason is the low rank, with `alpha` 16 as with 128 (two other seeds). The study `tripleplay_rank` has rank "

@@ -14,7 +14,7 @@ from benchmarks.icon_owners import OWNERS
 from benchmarks.point_data import DIM, Pixels, Points
 from benchmarks.studies import tripleplay
 from benchmarks.studies.tripleplay import EPOCHS, changed
-from benchmarks.study import Arm, Study, differences
+from benchmarks.study import Arm, Study
 from quorate.schemas.base import Frozen, canonical, digest
 
 VERSIONS, ERROR, GENERATOR_STEPS = 5, 2.0, 100
@@ -94,5 +94,4 @@ STUDY = Study(
     "classes*: accuracy on the test images of all owners' rare classes.",
     arms=ARMS,
     pairs=PAIRS,
-    read=differences(PAIRS),
 )

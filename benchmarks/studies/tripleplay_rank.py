@@ -5,7 +5,7 @@ from functools import partial
 from benchmarks.icon_owners import OWNERS
 from benchmarks.studies import tripleplay
 from benchmarks.studies.tripleplay import EPOCHS, IMBALANCE, VERSIONS, changed, measured
-from benchmarks.study import Arm, Study, differences
+from benchmarks.study import Arm, Study
 
 METHODS = {
     "whole gate": tripleplay.METHODS["fedavg"],
@@ -24,7 +24,6 @@ STUDY = Study(
     "have `rare: 0`, so no features are generated.",
     arms=ARMS,
     pairs=PAIRS,
-    read=differences(PAIRS),
     notes="With six more seeds, 5 to 10, *rank 64* was 1.9 ± 1.7 points above *rank 8* in *own tests*, and 0.4 ± 1.2 "
     "below *whole gate*.",
 )

@@ -7,7 +7,7 @@ from typing import Any
 from benchmarks import icon_owners
 from benchmarks.icon_owners import OWNERS
 from benchmarks.planted_groups import CLASSES, GROUPS
-from benchmarks.study import Arm, Studied, Study
+from benchmarks.study import Arm, Study
 
 ROUNDS, ALPHA = 5, 0.1
 POINTS = {"owners": OWNERS, "classes": CLASSES, "noise": 2.0, "alpha": 8.0, "images": 256}
@@ -56,13 +56,6 @@ PAIRS = tuple(
 )
 
 
-def read(found: Studied) -> str:
-    """The conclusions, from the intervals."""
-    verdicts = ((first, found.verdict(first, other, number), other, number) for first, other, number in PAIRS)
-    told = [f"{first} is {verdict} {other} in *{number}*" for first, verdict, other, number in verdicts if verdict]
-    return "At 95 %: " + "; ".join([*told, "nothing else of the table is told apart"]) + "."
-
-
 STUDY = Study(
     claim="A weighted mean for each client is better than one model for all, on average and for the worst client, "
     "and a few different models do nearly as well as one for each client (EMNIST, CIFAR-10, Stack Overflow; the "
@@ -74,7 +67,6 @@ STUDY = Study(
     "weights. *three models*: owners with similar weights share one.",
     arms=ARMS,
     pairs=PAIRS,
-    read=read,
     notes="In *names* the weights leave a part to owners with other names. With `divisor: 1.5` it reached 92 % in "
     "place of 86 % (two other seeds), about as much as `local_only`.",
 )

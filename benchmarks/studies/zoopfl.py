@@ -6,7 +6,7 @@ from typing import Any
 
 from benchmarks import icon_owners
 from benchmarks.icon_owners import OWNERS
-from benchmarks.study import Arm, Study, differences
+from benchmarks.study import Arm, Study
 from quorate.schemas.report import Report
 
 VERSIONS, ALPHA = 9, 0.3
@@ -45,7 +45,6 @@ STUDY = Study(
     "The learning rates were chosen on another seed.",
     arms=ARMS,
     pairs=PAIRS,
-    read=differences(PAIRS),
     notes="The whole gain comes from the private output map. These owners differ in their classes and not in their "
     "inputs; `zoopfl_planted` has owners whose inputs differ. The map does harm where each team owns its icons, as in "
     "the demo, because half of a team's test images show classes that it has no training image of. There, ten versions "

@@ -9,7 +9,7 @@ from torch.nn import functional
 
 from benchmarks import icon_owners, planted_styles
 from benchmarks.studies.zoopfl import VERSIONS, numbers
-from benchmarks.study import Arm, Study, differences
+from benchmarks.study import Arm, Study
 from quorate.workers.method import Examples
 from quorate.workers.methods.zoopfl import Personal, ZooPFL
 
@@ -60,7 +60,6 @@ STUDY = Study(
     "replaces the estimate by autograd. *fedavg* trains a linear head with true gradients and `lr: 0.01`.",
     arms=ARMS,
     pairs=PAIRS,
-    read=differences(PAIRS),
     notes="The claim is confirmed, and the estimated gradients are as good as the true ones. So they are not why "
     "*fedavg* is better; it trains a whole head on the features, in all nine versions.",
 )

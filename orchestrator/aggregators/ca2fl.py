@@ -20,9 +20,8 @@ class Ca2fl(Aggregator):
     """
 
     when = (
-        "Fast clients answer more often than slow ones, and the slow ones have different data, above all in buffered "
-        "mode. In our study it needed half of FedBuff's time and uploads to a target there, and changed nothing where "
-        "clients are similar: docs/studies.md. Try `quorate run experiments/ca2fl.yaml`."
+        "Fast clients answer more often than slow ones that have different data. Try `quorate run "
+        "experiments/ca2fl.yaml`."
     )
     costs = (
         "The last update of each client stays in the store, and the orchestrator reads it again with the next one, so "
@@ -34,7 +33,7 @@ class Ca2fl(Aggregator):
         "Calibration, ICLR 2024"
     )
     deviations = (
-        "the formula is from memory; it agrees with the abstract",
+        "the formula agrees with the abstract, but has not been checked against the full paper",
         "the cache keeps updates as they arrived; the paper's variant with a quantised cache is not implemented",
         "if a client has two updates in a version, both change the step, and the later one is kept as its last",
     )

@@ -11,17 +11,16 @@ CENTRE = "centre"
 
 
 class CenteredClipping(StackedAggregator):
-    """v <- v + 1/n sum((x_i - v) min(1, tau / |x_i - v|)), a few times, starting from the last version's step.
+    """Clips the updates around the last version's step, averages them, and repeats that around the result.
 
-    The centre v is kept between versions, one per group. Weights are ignored. Without momentum on the clients, an
-    attack that stays the same over many versions can slowly move the centre.
+    v <- v + 1/n sum((x_i - v) min(1, tau / |x_i - v|)). The centre v is kept between versions, one per group. Weights
+    are ignored. Without momentum on the clients, an attack that stays the same over many versions can slowly move the
+    centre.
     """
 
     when = (
-        "Some clients may send anything, and the steps of successive versions are similar. `tau` is how far an honest "
-        "update may be from the step; a value that is too low slows the training of all. Measured attacks: "
-        "docs/benchmarks.md. Try `quorate run experiments/robust.yaml --set 'aggregator={name: centered_clipping, "
-        "params: {tau: 0.5}}'`."
+        "Some clients may be hostile, and successive steps are similar. Too low a `tau` slows training. Try `quorate "
+        "run experiments/robust.yaml --set 'aggregator={name: centered_clipping, params: {tau: 0.5}}'`."
     )
     costs = (
         "All decoded updates of a version are in memory at once, with `steps` passes over them. The state holds one "

@@ -18,10 +18,9 @@ class GeometricMedian(StackedAggregator):
     """
 
     when = (
-        "Some clients may send anything, fewer than half by weight, and you trust the numbers of images that clients "
-        "report: unlike the other robust aggregators, this one uses weights. A few steps do not overcome a huge "
-        "update, so leave `steps` high or set `rounds.max_norm`. Measured attacks: docs/benchmarks.md. Try "
-        "`quorate run experiments/robust.yaml --set 'aggregator={name: geometric_median}'`."
+        "Less than half of the weight is hostile, and you trust the reported image counts. Against huge updates, leave "
+        "`steps` high or set `rounds.max_norm`. Try `quorate run experiments/robust.yaml --set 'aggregator={name: "
+        "geometric_median}'`."
     )
     costs = (
         "All decoded updates of a version are in memory at once, with up to `steps` passes over them. rounds.floor "
@@ -35,7 +34,10 @@ class GeometricMedian(StackedAggregator):
     )
 
     class Params(Frozen):
-        """steps: the most. smoothing: nu. tolerance: it stops when v moves by less than this share of its length."""
+        """steps: the most Weiszfeld steps. smoothing: the smallest distance that counts (nu).
+
+        tolerance: stop when the point moves by less than this share of its length.
+        """
 
         steps: PositiveInt = 32
         smoothing: PositiveFloat = 1e-5

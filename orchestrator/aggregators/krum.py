@@ -16,8 +16,7 @@ class Krum(StackedAggregator):
     """
 
     when = (
-        "Some clients may send anything, and you want whole updates instead of mixtures of their numbers. Honest "
-        "clients must be similar, because one that differs is taken for hostile. Measured attacks: docs/benchmarks.md. "
+        "Some clients may be hostile, and honest ones are similar. `rounds.floor` must be at least 2 `hostile` + 3. "
         "Try `quorate run experiments/robust.yaml --set 'aggregator={name: krum, params: {hostile: 2}}' --set "
         "rounds.floor=7`."
     )
@@ -30,7 +29,7 @@ class Krum(StackedAggregator):
     deviations = ("late updates are discounted first; the paper has no late updates",)
 
     class Params(Frozen):
-        """hostile: f. multi: m, how many are averaged, at most n - f - 2."""
+        """hostile: how many of the n updates may be arbitrary (f). multi: how many are averaged, at most n - f - 2."""
 
         hostile: NonNegativeInt = 1
         multi: PositiveInt = 1

@@ -16,8 +16,7 @@ class Median(StackedAggregator):
     """
 
     when = (
-        "Some clients may be broken or hostile, fewer than half of each version, and the honest ones are similar: "
-        "where they differ, the rarer ones have no influence. Measured attacks: docs/benchmarks.md. Try `quorate run "
+        "Fewer than half of the clients may be hostile, and honest ones are similar. Try `quorate run "
         "experiments/robust.yaml`, which uses it."
     )
     costs = (

@@ -16,10 +16,8 @@ class NormBound(StackedAggregator):
     """
 
     when = (
-        "Updates may be far too long by mistake or malice, and otherwise the mean is right: honest clients that differ "
-        "keep their influence. It does not notice wrong updates within the bound, so a sign flip costs accuracy "
-        "(docs/benchmarks.md). Try `quorate run experiments/robust.yaml --set 'aggregator={name: norm_bound, params: "
-        "{bound: 1.0}}'`."
+        "Updates may be far too long, and honest clients differ. It misses wrong updates within the bound. Try "
+        "`quorate run experiments/robust.yaml --set 'aggregator={name: norm_bound, params: {bound: 1.0}}'`."
     )
     costs = (
         "All decoded updates of a version are in memory at once, and the norm of each is computed. A bound that is too "
@@ -33,7 +31,7 @@ class NormBound(StackedAggregator):
     )
 
     class Params(Frozen):
-        """bound: C. Three times the usual norm of an update is a good choice; `quorate report` does not show norms."""
+        """bound: the largest norm. Three times the usual one is a good choice; reports do not show norms."""
 
         bound: PositiveFloat = 1.0
 

@@ -15,9 +15,8 @@ class TrimmedMean(StackedAggregator):
     """
 
     when = (
-        "As `median`, if you know how many clients may be hostile: it uses more of the honest updates. Measured "
-        "attacks: docs/benchmarks.md. Try `quorate run experiments/robust.yaml --set 'aggregator={name: "
-        "trimmed_mean, params: {hostile: 2}}'`."
+        "Like `median`, if you know how many clients may be hostile. It uses more of the honest updates. Try `quorate "
+        "run experiments/robust.yaml --set 'aggregator={name: trimmed_mean, params: {hostile: 2}}'`."
     )
     costs = (
         "All decoded updates of a version are in memory at once, and each number is sorted. rounds.floor must be above "

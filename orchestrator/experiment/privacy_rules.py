@@ -14,7 +14,7 @@ from quorate.workers.orchestrator_plugins import Selector
 
 MAX_IN_FLIGHT = 1000
 LOUD = 0.05
-"""Noise per number of a step, in clipping norms. On icons 0.03 beat zero-shot and 0.08 did not (docs/studies.md)."""
+"""Noise per number of a step, in clipping norms. On icons 0.03 beat zero-shot and 0.08 did not (docs/methods.md)."""
 
 
 def privacy_conflicts(plan: Plan) -> Iterator[str]:

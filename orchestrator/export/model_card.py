@@ -237,7 +237,7 @@ def _method(card: CardData) -> list[str]:
 def _source(plugin: type[Any]) -> Iterator[str]:
     """Only methods must name a paper and their deviations; an adapter may lack either."""
     if paper := getattr(plugin, "paper", ""):
-        yield f"Source: {paper}."  # Markdown already, as in docs/methods.md
+        yield f"Source: {paper}."  # Markdown already
     if deviations := getattr(plugin, "deviations", ()):
         yield "Differences from the source:"
         yield "\n".join(f"- {d}" for d in deviations)

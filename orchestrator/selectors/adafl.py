@@ -25,10 +25,8 @@ class AdaFL(Selector):
     """
 
     when = (
-        "Uploads are expensive, and some clients have data that few others have: their models end far from the merged "
-        "one, so they are asked more. Only with rounds (`refill: at_close`). In our study the growing number alone "
-        "saved a third of the uploads to a target, and attention added a point of accuracy: docs/studies.md. Try "
-        "`quorate run experiments/adafl.yaml`."
+        "Uploads are expensive, and some clients have rare data. It needs `refill: at_close`. Try `quorate run "
+        "experiments/adafl.yaml`."
     )
     costs = (
         "The orchestrator computes a norm of each counted update, which it has read anyway. Early versions are made of "
@@ -37,18 +35,17 @@ class AdaFL(Selector):
     sends = "Nothing more: scores come from the updates. Fewer updates per version while the fraction is small."
     paper = "Chen, Chong, Quek, Dynamic Attention-based Communication-Efficient Federated Learning, arXiv 2108.05765"
     deviations = (
-        "the rule for the scores, alpha and the fractions are from memory: only abstract and introduction were read. "
+        "the rule for the scores, alpha and the fractions have not been checked against the full paper. "
         "Whether the scores of clients that did not count shrink too was unknown: `mass` offers both",
         "the distance of a late update is its difference from the version's step; the paper has no late updates",
     )
     in_rounds = True
 
     class Params(Frozen):
-        """alpha: memory; with 1, scores never change. start, end: fractions of the clients asked at first and at last.
+        """alpha: memory; with 1, scores never change. start, end: the first and last fraction of clients asked.
 
         stages: equally long steps from one to the other. over: the number of versions in which they are taken; use the
-        run's number of versions. mass: `renormalise` uses P = 1 and divides all scores by their sum, so scores of
-        clients that are not asked shrink.
+        run's number of versions. mass: `renormalise` also shrinks the scores of clients that are not asked (P = 1).
         """
 
         alpha: float = Field(default=0.9, ge=0, le=1)

@@ -54,10 +54,8 @@ class Oort(Selector):
     """
 
     when = (
-        "Rounds wait for slow clients or drop their work, and other clients have similar data: in our study it gained "
-        "speed (docs/studies.md). Not where only slow clients have some class. Give updates equal weights "
-        "(`weight: uniform`), because it asks clients with many images more often already. Try "
-        "`quorate run experiments/oort.yaml`."
+        "Rounds wait for slow clients whose classes others have too. Set `weight: uniform`, because it already favours "
+        "large clients. Try `quorate run experiments/oort.yaml`."
     )
     costs = (
         "Four numbers per client in every commit. Clients that are slow or have a low loss are asked less often, some "
@@ -75,13 +73,13 @@ class Oort(Selector):
     )
 
     class Params(Frozen):
-        """explore, decay, least: the share of clients never asked before is explore * decay^version, at least `least`.
+        """explore: the initial share of clients never asked before. decay: its factor per version. least: its minimum.
 
-        penalty: 0 ignores speed. prefer: T's quantile. pace, window: `pace` is added to it after each `window` versions
-        in which the counted clients' utility was not higher than in the `window` versions before. clip: the quantile of
-        the utilities above which they count as that. cut: clients below this share of the last needed score are not
-        drawn. most, barred: clients asked more than `most` times, up to the share `barred` of all, are asked only if no
-        others are free.
+        penalty: the exponent that penalises slow clients; 0 ignores speed. prefer: the quantile of answer times above
+        which a client is slow. pace: added to `prefer` after a window in which utility did not rise. window: versions
+        per window. clip: the quantile at which utilities are capped. cut: clients below this share of the last needed
+        score are not drawn. most: clients asked more often than this come last. barred: the largest share of such
+        clients.
         """
 
         explore: Share = 0.9

@@ -24,7 +24,7 @@ from quorate.schemas.experiment import Data, Experiment
 
 ROOT = Path(__file__).parents[2]
 TUTORIAL = ROOT / "docs/tutorial.md"  # tests/stack/test_tutorial.py types it
-PAGES = sorted({*ROOT.glob("*.md"), *ROOT.glob("docs/*.md"), *ROOT.glob("experiments/*.ipynb")} - {TUTORIAL})
+PAGES = sorted({*ROOT.glob("*.md"), *ROOT.glob("docs/**/*.md"), *ROOT.glob("experiments/*.ipynb")} - {TUTORIAL})
 FENCE = re.compile(r"^(?: *<!-- ([^\n]*) -->\n)? *```([^\n]*)\n(.*?)^ *```$", re.DOTALL | re.MULTILINE)
 NO_PROGRAMS = ("", "text", "csv", "json", "yaml")  # tests/unit/test_docs.py checks the YAML
 

@@ -52,8 +52,7 @@ def test_one_call_fills_the_pages(tmp_path: Path, monkeypatch: pytest.MonkeyPatc
     monkeypatch.setattr(torch.cuda, "get_device_name", lambda _: "a new card")
     monkeypatch.setattr(bench_gpu, "measure", lambda *_, **__: [rate])  # it needs the card
     assert CliRunner().invoke(bench_gpu.main, []).exit_code == 0
-    for name in ("benchmarks.md", "benchmark-details.md"):
-        text = (tmp_path / name).read_text(encoding="utf-8")
+    for text in (page.PAGE.read_text(encoding="utf-8"), page.details()):
         assert "a new card" in text and "12,345" in text
 
 

@@ -1,6 +1,7 @@
 """The benchmarks' own arithmetic, and that the page says what the results say. Nothing is measured here."""
 
 import math
+import re
 from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace
@@ -30,6 +31,7 @@ from benchmarks import (
 from benchmarks.__main__ import main
 from benchmarks.accuracy import Score, Scores
 from benchmarks.chaos_and_soak import Chaos, Injection, Series
+from benchmarks.claims import CLAIMS
 from benchmarks.machine import here
 from benchmarks.studies import ca2fl, cvlc
 from quorate.schemas.messages import ALL
@@ -91,9 +93,13 @@ def test_the_page_is_what_the_results_say(tmp_path: Path, monkeypatch: pytest.Mo
     docs = page.PAGE.parent
     monkeypatch.setattr(page, "PAGE", tmp_path / "benchmarks.md")
     page.write()
-    for name in ("benchmarks.md", "benchmark-details.md"):
-        assert (tmp_path / name).read_text(encoding="utf-8") == (docs / name).read_text(encoding="utf-8")
-    assert len(page.PAGE.read_text(encoding="utf-8").splitlines()) <= 100
+    assert page.PAGE.read_text(encoding="utf-8") == (docs / "benchmarks.md").read_text(encoding="utf-8")
+
+
+def test_the_details_show_every_stored_benchmark() -> None:
+    done = CliRunner().invoke(main, ["details"])
+    stored = [path for path in page.RESULTS.glob("*.json") if not path.name.startswith(("study_", "photos_"))]
+    assert done.exit_code == 0 and done.output.count("\n## ") == len(stored)
 
 
 def test_an_unknown_benchmark_is_named_and_nothing_is_measured() -> None:
@@ -251,22 +257,15 @@ def studied(first: list[float], other: list[float]) -> study.Studied:
 def test_a_study_tells_its_claim_its_numbers_and_their_difference_by_seed() -> None:
     # Differences 1, 2, 3, 2, 2: mean 2, standard deviation sqrt(1/2), so 2.776 * 0.7071 / sqrt(5) = 0.88.
     found = studied([2, 4, 6, 6, 7], [1, 2, 3, 4, 5])
-    made = study.Study("more", "here", {"a": planted, "b": planted}, (("a", "b", "x"),), lambda _: "It is.")
+    made = study.Study("more", "here", {"a": planted, "b": planted}, (("a", "b", "x"),))
     told = study.section("some", made, found)
-    assert "**Claim.** more" in told and "**What came out.** It is." in told
-    assert "| a - b | x | +2.00 ± 0.88 |" in told and "| b | 3.00 ± 1.96 | 1.5 |" in told
-    found.seconds["a"][0] = 47.0  # and 9 of 1.5
-    assert "10 runs took 1 minutes" in study.section("some", made, found)
-
-
-def test_a_study_tells_which_arms_differ() -> None:
-    read = study.differences([("a", "b", "x")])
-    assert read(studied([2, 4, 6, 6, 7], [1, 2, 3, 4, 5])).startswith("At 95 %: a is above b in *x*; nothing else")
-    assert read(studied([1, 2, 3, 4, 5], [2, 1, 3, 5, 4])) == "At 95 %: none of the compared arms are told apart."
+    assert "**Claim.** more" in told
+    assert "| a - b | x | **+2.00 ± 0.88** |" in told and "| b | 3.00 ± 1.96 |" in told
+    assert "| a - b | x | +0.00 ± 1.24 |" in study.section("some", made, studied([1, 2, 3, 4, 5], [2, 1, 3, 5, 4]))
 
 
 def test_a_study_may_have_seeds_of_its_own(tmp_path: Path) -> None:
-    made = study.Study("", "", {"a": planted}, (), lambda _: "", seeds=(5, 6, 7, 8, 9))
+    made = study.Study("", "", {"a": planted}, (), seeds=(5, 6, 7, 8, 9))
     path = tmp_path / "some.json"
     assert study.measure(made, path, tmp_path).values("a", "x") == [5, 6, 7, 8, 9]
     assert study.published(replace(made, seeds=accuracy.SEEDS), path) is None, "measured on other seeds"
@@ -285,7 +284,7 @@ def test_a_study_goes_on_where_it_was(tmp_path: Path) -> None:
             raise KeyboardInterrupt
         return {"x": float(seed)}
 
-    made, path = study.Study("", "", {"a": counted}, (), lambda _: ""), tmp_path / "some.json"
+    made, path = study.Study("", "", {"a": counted}, ()), tmp_path / "some.json"
     with pytest.raises(KeyboardInterrupt):
         study.measure(made, path, tmp_path)
     assert study.measure(made, path, tmp_path).values("a", "x") == [0, 1, 2, 3, 4]
@@ -303,7 +302,7 @@ def test_results_of_an_earlier_commit_are_shown_until_those_of_this_one_are_comp
             raise KeyboardInterrupt
         return planted(seed, cache)
 
-    made = study.Study("", "", {"a": planted, "b": interrupted}, (("a", "b", "x"),), lambda _: "")
+    made = study.Study("", "", {"a": planted, "b": interrupted}, (("a", "b", "x"),))
     with pytest.raises(KeyboardInterrupt):
         study.measure(made, path, tmp_path)
     assert study.published(made, path) == earlier
@@ -313,15 +312,25 @@ def test_results_of_an_earlier_commit_are_shown_until_those_of_this_one_are_comp
     assert study.published(replace(made, pairs=(("a", "b", "y"),)), path) is None, "an older form lacks a number"
 
 
-def test_a_section_stays_until_its_study_is_measured_in_its_new_form(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    page = study.PAGE.read_text()
-    monkeypatch.setattr(study, "PAGE", tmp_path / "studies.md")
-    monkeypatch.setattr(study, "RESULTS", tmp_path)  # nothing has been measured
-    study.PAGE.write_text(page)
-    study.write()
-    assert study.PAGE.read_text() == page and set(study.sections(page)) <= set(study.there())
+def test_stored_results_are_printed_without_measuring(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.delattr(study, "measure")
+    done = CliRunner().invoke(study.main, ["--stored", "fedmd"])
+    assert done.exit_code == 0 and "| fedmd - nothing digested | own tests |" in done.output
+
+
+def test_every_study_has_a_verdict() -> None:
+    assert sorted({name for claim in CLAIMS.values() for name in claim.studies}) == study.there()
+
+
+@pytest.mark.parametrize("plugin", CLAIMS)
+def test_the_figures_of_a_verdict_are_in_the_stored_results(plugin: str) -> None:
+    measured = set()
+    for name in CLAIMS[plugin].studies:
+        found = study.stored(name)
+        assert found, f"{name} has no complete results"
+        differences = (found.difference(*pair) for pair in study.load(name).pairs)
+        measured |= {f"{abs(middle):.1f} ± {half:.1f}" for middle, half in differences}
+    assert set(re.findall(r"[\d.]+ ± \d+\.\d", CLAIMS[plugin].finding)) <= measured
 
 
 @pytest.mark.parametrize("name", study.there())

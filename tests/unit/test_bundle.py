@@ -277,7 +277,7 @@ def test_a_published_backbone_is_named_by_its_tag_and_not_copied() -> None:
 def test_the_example_attaches_an_adapter_to_an_open_clip_model(
     folder: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    text = (ROOT / "docs/results.md").read_text()
+    text = (ROOT / "docs/export.md").read_text()
     code = next(b for b in re.findall(r"^```python\n(.*?)^```$", text, re.DOTALL | re.MULTILINE) if "open_clip" in b)
     assert len([line for line in code.splitlines() if line.strip()]) <= 10
     made = exported(folder, "readme", {"name": "fedclip"}, {"name": "tiny"})
@@ -287,7 +287,7 @@ def test_the_example_attaches_an_adapter_to_an_open_clip_model(
     monkeypatch.chdir(tmp_path)
     monkeypatch.syspath_prepend(tmp_path)  # as for a script that lies there
     capsys.readouterr()
-    exec(compile(code, "results.md", "exec"), {})
+    exec(compile(code, "export.md", "exec"), {})
     said = capsys.readouterr().out.split()[0]
     predict(folder / "runs" / "readme", [Path("boat.png")])
     assert capsys.readouterr().out.split()[1] == said

@@ -157,6 +157,7 @@ def test_list_describes_a_plugin_with_its_parameters_and_a_family(quorate: Quora
     fedavg = quorate("list", "fedavg").out
     assert fedavg.startswith("method fedavg\n") and '  optimiser = "adamw"  sgd or adam or adamw\n' in fedavg
     assert "  smallest = 1  whole number above 0\n      batches with fewer images are skipped\n" in fedavg
+    assert "\nSource: McMahan et al." in fedavg and "\nDifferent from the source:\n" in fedavg
     assert "  quorum = 6  whole number above 0\n" in quorate("list", "rounds").out
     assert [line.split()[0] for line in quorate("list", "codec").out.splitlines()] == list(names(FAMILIES["codec"]))
     assert quorate("list", "fedavgg").err == "quorate: there is no plugin 'fedavgg' (did you mean 'fedavg'?)\n"

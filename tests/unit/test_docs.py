@@ -24,11 +24,12 @@ from quorate.schemas.messages import ALL
 from quorate.schemas.validation_errors import parse
 from quorate.workers.method import Method, Update
 from quorate.workers.plugins import about, load, names, plugin_class
+from scripts import plugin_pages
 from tests.runs import here
 from tests.toys import client, experiment, paint, setting
 
 ROOT = Path(__file__).parents[2]
-PAGES = sorted([*ROOT.glob("*.md"), *ROOT.glob("docs/*.md"), *ROOT.glob("workers/**/*.md")])
+PAGES = sorted([*ROOT.glob("*.md"), *ROOT.glob("docs/**/*.md"), *ROOT.glob("workers/**/*.md")])
 IDS = [str(p.relative_to(ROOT)) for p in PAGES]
 
 
@@ -78,15 +79,32 @@ def read(page: str) -> str:
     return (ROOT / page).read_text()
 
 
+def word_counts() -> dict[Path, int]:
+    """The words of each page under docs/, as `wc -w` counts them."""
+    return {page: len(page.read_text().split()) for page in ROOT.glob("docs/**/*.md")}
+
+
 def test_the_readme_names_every_page_and_every_method() -> None:
     wanted = [f"(docs/{page.name})" for page in ROOT.glob("docs/*.md")] + [f"`{n}`" for n in names(FAMILIES["method"])]
     assert [text for text in wanted if text not in read("README.md")] == []
 
 
-def test_the_page_of_methods_is_up_to_date() -> None:
-    assert (ROOT / "docs/methods.md").read_text() == plugin_list.as_markdown() + "\n", (
-        "run: quorate list --markdown > docs/methods.md"
-    )
+def test_the_pages_of_the_plugins_are_up_to_date() -> None:
+    docs = ROOT / "docs"
+    found = [docs / "methods.md", *docs.glob("methods/*.md"), *docs.glob("plugins/*.md")]
+    assert {p.relative_to(docs).as_posix(): p.read_text() for p in found} == plugin_pages.pages(), "run: make docs"
+
+
+@pytest.mark.parametrize("page", word_counts(), ids=lambda page: page.name)
+def test_no_page_has_more_than_3000_words(page: Path) -> None:
+    count = word_counts()[page]
+    if page.name == "data.md" and count > 3000:
+        pytest.xfail("data.md is still to be split")
+    assert count <= 3000
+
+
+def test_the_documentation_has_at_most_35000_words() -> None:
+    assert sum(word_counts().values()) <= 35_000
 
 
 def test_the_page_of_the_experiment_file_is_up_to_date() -> None:
@@ -166,7 +184,7 @@ def test_no_page_tells_to_install_a_package_of_the_index(page: Path) -> None:
 
 
 def test_the_table_of_settings_is_whole() -> None:
-    named = set(re.findall(rf"`({PREFIX}\w+)`", (ROOT / "docs/operations.md").read_text()))
+    named = set(re.findall(rf"`({PREFIX}\w+)`", (ROOT / "docs/settings.md").read_text()))
     assert named == {PREFIX + name.upper() for name in Settings.model_fields}
 
 
@@ -225,7 +243,7 @@ def test_the_example_reads_a_result(
     monkeypatch.chdir(tmp_path)
     capsys.readouterr()  # what the run has logged
     exec(
-        compile(next(b for b in blocks(read("docs/results.md"), "python") if "safe_open" in b), "results.md", "exec"),
+        compile(next(b for b in blocks(read("docs/export.md"), "python") if "safe_open" in b), "export.md", "exec"),
         {},
     )
     first, second = capsys.readouterr().out.splitlines()

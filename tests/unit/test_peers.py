@@ -8,7 +8,7 @@ from pathlib import Path
 import numpy as np
 import pytest
 
-from benchmarks.peers.comparison import Row, summary
+from benchmarks.peers.comparison import Row, goals
 from benchmarks.peers.image_files import ALL_CORES, ONE_CORE, ImageFiles, Run
 from benchmarks.peers.processes import descendants, slay
 from benchmarks.peers.work import add_one
@@ -19,8 +19,8 @@ def test_the_ratio_is_taken_to_the_best_peer_of_each_repetition() -> None:
     row = Row.of("work", "s", seconds, 0.5)
     assert row.ratio == 0.5  # the median of 1/4, 2/4 and 3/6
     assert row.figures == {"Quorate": 2.0, "A": 6.0, "B": 5.0}
-    assert "reached" in summary([row])
-    assert "missed" in summary([row.model_copy(update={"ratio": 0.51})])
+    assert "reached" in goals([row])
+    assert "missed" in goals([row.model_copy(update={"ratio": 0.51})])
 
 
 def test_another_set_up_of_quorate_is_no_peer() -> None:

@@ -5,8 +5,6 @@ from pathlib import Path
 import pytest
 
 from benchmarks.planted_groups import GROUPS, Planted, found
-from benchmarks.studies import alicfl
-from benchmarks.study import Studied
 
 OWNERS, CLASSES, IMAGES = 6, 4, 12
 
@@ -48,14 +46,3 @@ def test_a_small_alpha_leaves_an_owner_few_classes(tmp_path: Path) -> None:
 )
 def test_how_well_groups_are_found_is_counted_in_pairs(groups: list[int], index: float) -> None:
     assert found({f"owner-{i:02}-0": f"cohort-{g}" for i, g in enumerate(groups)}) == pytest.approx(index)
-
-
-def test_what_came_out_of_alicfl_is_said_by_the_intervals() -> None:
-    def numbers(arm: str) -> dict[int, dict[str, float]]:
-        # Half a point of noise, which is paired; one model lies ten points below, fedyogi ten above, the others level.
-        away = -10.0 if arm.startswith("one model") else 10.0 if "fedyogi" in arm else 0.0
-        return {seed: dict.fromkeys(alicfl.NUMBERS, 60 + away + seed / 2) for seed in range(5)}
-
-    where = {"date": "", "commit": "", "cpu": "", "cores": 1, "memory_gb": 1, "system": "", "versions": {}, "load": 0}
-    said = alicfl.read(Studied.model_validate({"where": where, "arms": {arm: numbers(arm) for arm in alicfl.ARMS}}))
-    assert said.count("above one model; below cohorts, fedyogi; not told apart from local_only") == 4

@@ -72,10 +72,11 @@ class Lora:
     cached = False
 
     class Params(Frozen):
-        """rank: r. alpha: the change is alpha/r B A. targets: change only matrices whose names contain one of these.
+        """rank: the rank of each change. alpha: the change is scaled by alpha / rank.
 
-        Without targets all matrices change; `[attn]` selects the attention of a ViT. precision: `bf16` is faster on
-        GPUs that support it (Ampere and newer); other devices compute in fp32.
+        targets: change only matrices whose names contain one of these. By default all matrices change; `[attn]` selects
+        the attention of a ViT. precision: `bf16` is faster on GPUs that support it (Ampere and newer); other devices
+        compute in fp32.
         """
 
         rank: PositiveInt = 4

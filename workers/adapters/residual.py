@@ -55,7 +55,7 @@ class Residual:
     )
 
     class Params(Frozen):
-        """ratio: alpha, the share of the bottleneck's output. reduction: D divided by the bottleneck's width."""
+        """ratio: the share of the bottleneck's output. reduction: feature length / bottleneck width."""
 
         ratio: Annotated[float, Field(ge=0, le=1)] = 0.2
         reduction: PositiveInt = 4

@@ -34,9 +34,8 @@ class Cvlc:
     """
 
     when = (
-        "Uploads are expensive, and a few numbers of an update are much larger than the rest. It is only slightly "
-        "better than the best single code length, and not at all if the numbers are of similar size (docs/studies.md): "
-        "try `int8` first, which is simpler. Try `quorate run experiments/cvlc.yaml`."
+        "Uploads are expensive, and a few numbers are much larger than the rest. `int8` is simpler, so start there. "
+        "Try `quorate run experiments/cvlc.yaml`."
     )
     costs = (
         "For each upload the client searches for code lengths, which can take as long as training a small head. It "

@@ -12,10 +12,7 @@ LARGEST = torch.finfo(torch.float16).max
 class Fp16:
     """float16: 2 bytes per number, relative error at most 2^-11, absolute error below 2^-24 near zero."""
 
-    when = (
-        "Nearly always, because it halves the bytes of `raw`. In the study of `cvlc` the accuracy was within 0.1 "
-        "points of float32 (docs/studies.md)."
-    )
+    when = "Nearly always: it halves the bytes of `raw`."
     costs = "Hardly any time. Clients keep the rounding errors as private state, which is as large as the update."
     sends = "Up: 2 bytes per number. Down: float32, as with every codec."
     lossless = False

@@ -19,10 +19,7 @@ class Int8:
     is lost over several updates. Small numbers in a tensor with a large one are sent last.
     """
 
-    when = (
-        "Uploads are expensive: it sends a quarter of the bytes of `raw`. In the study of `cvlc` the accuracy was "
-        "within 0.1 points of float32 (docs/studies.md)."
-    )
+    when = "Uploads are expensive: it sends a quarter of the bytes of `raw`."
     costs = "Hardly any time. Clients keep the rounding errors as private state, which is as large as the update."
     sends = "Up: 1 byte per number, and one scale per tensor. Down: float32."
     lossless = False

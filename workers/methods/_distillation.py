@@ -20,9 +20,9 @@ from quorate.workers.training import TargetLoss
 class Teaching(Frozen):
     """How a worker distils a merged model.
 
-    steps, teach_lr, teach_batch: steps of Adam, the learning rate at their start, which falls to 0 along a cosine, and
-    images per step. look: steps between two comparisons of the student with the best one so far. temperature: of both
-    softmaxes.
+    steps: distillation steps, with Adam. teach_lr: initial learning rate, with cosine decay. teach_batch: images per
+    step. look: steps between two checks for the best student. temperature: the softmax temperature of student and
+    teachers.
     """
 
     steps: PositiveInt = 100

@@ -9,12 +9,11 @@ class Centralised(LocalTraining):
     """One client trains on the training images of all clients, in a simulation only. The usual upper bound.
 
     Each version is one local training on all images. Every client is still evaluated on its own images, so the
-    accuracies compare with those of other methods. On small data it can overfit and end below them
-    (docs/benchmarks.md).
+    accuracies compare with those of other methods. On small data it can overfit and end below them.
     """
 
     when = (
-        "To measure what is lost because the images stay with their owners; in a simulation only. Try `quorate run "
+        "To measure, in a simulation, what it costs to keep the images with their owners. Try `quorate run "
         "experiments/demo.yaml --set method=centralised`."
     )
     costs = "One training on all images per version; versions cannot be trained in parallel."

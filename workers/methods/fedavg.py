@@ -12,9 +12,8 @@ class FedAvg(LocalTraining):
     """
 
     when = (
-        "Owners have many images of each class, or you need the baseline of other methods. It trains a linear head on "
-        "cached features in seconds. With two images of each class it gains little: choose `fedclip` or `gda` then. "
-        "Try `quorate run experiments/demo.yaml --set method=fedavg`."
+        "Owners have many images per class, or you need a baseline. With very few, choose `logistic`, `fedclip` or "
+        "`gda`. Try `quorate run experiments/demo.yaml --set method=fedavg`."
     )
     costs = (
         "One local training per update. On domains that no client trains on, the accuracy may fall below zero-shot: "

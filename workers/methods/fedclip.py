@@ -42,9 +42,8 @@ class FedClip(LocalMethod):
     """
 
     when = (
-        "Owners have few images of each class, and zero-shot must stay as good on domains that no client trains on. On "
-        "the demo it gains more than a linear head; `epochs: 5` is worth its time there. Try `quorate run "
-        "experiments/demo.yaml`."
+        "Owners have few images per class, and the model must stay as good as zero-shot on unseen domains. With very "
+        "few images, set `epochs: 5`. Try `quorate run experiments/demo.yaml`."
     )
     costs = "One local training per update, on cached features."
     sends = "Up and down: the gate, two D x D layers for features of length D; many times a linear head of few classes."

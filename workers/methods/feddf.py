@@ -25,9 +25,8 @@ class FedDF(SeveralAdapters, LocalMethod):
     """
 
     when = (
-        "Owners cannot or do not want to train the same adapter, and there are unlabelled public images of the same "
-        "kind. On real pictures distillation added nothing to averaging each adapter, and cost 2 points where owners "
-        "had few classes (docs/studies.md), so try `distilled: 0` as well."
+        "Owners train different adapters, and there are unlabelled public images of the same kind. Distillation may "
+        "not help, so also try `distilled: 0`."
     )
     costs = (
         "Clients: no more than `fedavg`. In each version a worker reads the last update of every client and takes "

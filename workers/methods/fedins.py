@@ -34,10 +34,7 @@ class FedIns(LocalMethod):
     """
 
     when = (
-        "Images are of several kinds (scanners, sites, styles), and one model should suit all. On real pictures the "
-        "pool was 1.5 points better than a single slot, and not told apart from `fedavg`, for 25 times the bytes; "
-        "`match: 0` was a point better. On planted styles that no linear model fits, the pool was 27 points better "
-        "(docs/studies.md)."
+        "Images come from several scanners, sites or styles, and one model should suit them all. Also try `match: 0`."
     )
     costs = "Clients of one task are trained one after the other. With many classes the heads are large: see `sends`."
     sends = (
@@ -56,9 +53,9 @@ class FedIns(LocalMethod):
     class Params(Recipe):
         """The pool, and how a client trains it.
 
-        slots, chosen: the size of the pool, and how many of them each image uses. match: the weight of the cosines
-        between images and the keys that they chose in the loss; the weight of the cross entropy is 1 - match.
-        inside: also scale and shift the layers of the image tower. Every image then passes through it twice per step.
+        slots: the size of the pool. chosen: slots per image. match: the weight of the cosines between images and the
+        keys that they chose in the loss; the weight of the cross entropy is 1 - match. inside: also scale and shift the
+        layers of the image tower. Every image then passes through it twice per step.
         """
 
         slots: PositiveInt = 25

@@ -58,11 +58,8 @@ class FedLalr(LocalTraining):
     """
 
     when = (
-        "Clients see different classes, and bytes matter less than rounds. In Quorate's study, where owners have few "
-        "classes each, it was 5 points above `fedavg`, and 4 above as many bytes of it. There `lr: 0.001` "
-        "suited the linear head. It also helps where no learning rate suits all clients, such as those with pictures "
-        "of low contrast; on planted data `shared: nothing` did as well there, with a third of the bytes "
-        "(docs/studies.md). Try `quorate run experiments/fedlalr.yaml`."
+        "Clients have different classes, or no single learning rate suits them all, and bytes matter less than rounds. "
+        "For the linear head, start with `lr: 0.001`. Try `quorate run experiments/fedlalr.yaml`."
     )
     costs = (
         "Clients train one after the other, also in common tasks. The model holds the moments, so it takes three times "
@@ -90,9 +87,9 @@ class FedLalr(LocalTraining):
         """The adapter, and how a client trains it with AMSGrad.
 
         adapter: what is trained on the frozen CLIP. batch: images per step. epochs: passes over the client's images in
-        each task. lr: alpha. betas: beta_1, beta_2, with beta_1^2 < beta_2. eps: the smallest sqrt(v^).
-        shared: what the server averages besides the adapter: `both` moments; only v^ (`rates`, corollary 2), so that
-        momentum starts from 0 in each task; or `nothing`, which is FedAvg with AMSGrad.
+        each task. lr: the base learning rate. betas: the decays of both moments, with beta_1^2 < beta_2. eps: the
+        smallest sqrt(v^). shared: what the server averages besides the adapter: `both` moments; only v^ (`rates`,
+        corollary 2), so that momentum starts from 0 in each task; or `nothing`, which is FedAvg with AMSGrad.
         """
 
         adapter: AdapterChoice = Choice(name="linear")

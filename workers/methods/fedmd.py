@@ -36,10 +36,8 @@ class FedMD(SeveralAdapters):
     """
 
     when = (
-        "Owners want models of their own with different adapters, or may not send any parameters, and there are public "
-        "images of the same kind. Where owners had few images of many classes, it was 4 points better than learning "
-        "alone, and as good as `fedavg`; where they had few classes, it was 5 points worse than learning alone "
-        "(docs/studies.md). Set `digest_epochs: 5`, as in that study."
+        "Owners want their own models with different adapters, or may not send parameters, and there are public images "
+        "of the same kind. Avoid it if each owner has few classes. Set `digest_epochs: 5`."
     )
     costs = "Clients train on `images` features more than in `local_only`, and keep their adapter as private state."
     sends = (
@@ -62,9 +60,9 @@ class FedMD(SeveralAdapters):
     class Params(AdaptersOfClients):
         """The adapters, each with the parameters of `fedavg` and its `clients`, and what is exchanged.
 
-        images: public images per round. first_epochs: on a client's own images in its first task. digest_epochs,
-        digest_lr, digest_batch: how it learns the mean scores, with Adam and the mean absolute error. With 0 epochs
-        every client learns alone. side: pixels a side of public images that are sent as pixels, with 4 bytes each.
+        images: public images per round. first_epochs: epochs on a client's own images in its first task. digest_epochs:
+        epochs on the mean scores, with the mean absolute error; 0 means learning alone. digest_lr: Adam's learning rate
+        for them. digest_batch: images per step. side: width and height of public images that are sent as pixels.
         """
 
         images: PositiveInt = 500

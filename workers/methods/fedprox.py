@@ -16,9 +16,8 @@ class FedProx(LocalTraining):
     """FedAvg with the term mu/2 ||w - w_t||^2 in each client's loss, where w_t is the incoming model."""
 
     when = (
-        "Like `fedavg`, for owners whose data differ so much that their models diverge in several local epochs. "
-        "Quorate has no study of it. Try `quorate run experiments/demo.yaml --set 'method={name: fedprox, params: "
-        "{epochs: 3}}'`."
+        "Owners' data differ so much that their models drift apart over several local epochs. Try `quorate run "
+        "experiments/demo.yaml --set 'method={name: fedprox, params: {epochs: 3}}'`."
     )
     costs = (
         "Clients: hardly more than `fedavg`, for the distance to the incoming model in each step. If `mu` is too high, "

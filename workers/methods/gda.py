@@ -38,9 +38,8 @@ class Gda(SumOfMoments):
     """
 
     when = (
-        "Owners have from one to some hundred images of a class, and the result must not depend on chance or on when "
-        "clients answer. It needs one round and no learning rate, and on the demo it gains about as much as `fedclip`. "
-        "Try `quorate run experiments/gda.yaml`."
+        "Owners have from one to a few hundred images per class, and the result must not depend on chance or timing. "
+        "It needs one round and no learning rate. Try `quorate run experiments/gda.yaml`."
     )
     costs = (
         "Clients: one pass over their features. The orchestrator: one sum of moments, and one linear system per "

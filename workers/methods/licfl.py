@@ -44,13 +44,10 @@ class Licfl(LocalTraining):
     """
 
     when = (
-        "There are a few kinds of owners whose images contradict each other (other machines, or other names for the "
-        "same things), and it is unknown which owner is of which kind. If owners differ only in how many images of "
-        "each class they have, they are grouped by that. If in doubt, set the number of `cohorts`, and give version 1 "
-        "more images or `epochs`: after few steps the clustering finds only some of the groups. `rule: fedadam` was "
-        "best where clients take small steps, `fedavg` where they take large ones; `adaptive` with `selection: loss` "
-        "was as good as the better of them, or 3.3 points below it (docs/studies.md). Try `quorate run "
-        "experiments/licfl.yaml`."
+        "A few unknown kinds of owners contradict each other, for example by naming the same things differently. Set "
+        "`cohorts` if you know their number, and give version 1 enough images or `epochs`. Use `rule: fedadam` if "
+        "clients take small steps, `fedavg` for large ones, and `adaptive` with `selection: loss` if unsure. Try "
+        "`quorate run experiments/licfl.yaml`."
     )
     costs = (
         "Clients: no more than `fedavg`; one that joins late trains once only to find its cohort. Each version updates "
@@ -73,17 +70,17 @@ class Licfl(LocalTraining):
         "a client that joins later, which the paper does not cover, gets the cohort with the nearest mean projection",
         "the paper's score was not readable: `norm_drift` follows a third party's interpretation, and chose the same "
         "rule in every round of Quorate's runs; `loss` is Quorate's own, and rates a rule by the training losses of "
-        "the next round relative to those of the round before (docs/studies.md)",
+        "the next round relative to those of the round before",
     )
     traits = Traits(sees_each=True, groups=True, objectives=OBJECTIVES)
 
     class Params(Training):
         """The adapter, how a client trains it, and how the server finds cohorts and updates their models.
 
-        components: principal components of the projection. cohorts: how many; null chooses by the largest gap between
-        eigenvalues. most: the most cohorts that null chooses. rule: the server optimiser; `fedavg` uses
-        rounds.server_lr in place of eta. eta: its step size. beta1, beta2: its decays. tau: added to its denominator.
-        selection: how `rule: adaptive` chooses.
+        components: principal components of the projection. cohorts: the number of cohorts; null chooses by the largest
+        gap between eigenvalues. most: the most cohorts that null chooses. rule: the server optimiser; `fedavg` uses
+        rounds.server_lr in place of eta. eta: the server's step size. beta1, beta2: the decays of its moments. tau:
+        added to its denominator. selection: how `rule: adaptive` chooses.
         """
 
         components: PositiveInt = 5

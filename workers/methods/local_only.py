@@ -19,8 +19,8 @@ class LocalOnly(LocalTraining):
     """
 
     when = (
-        "To see whether federation helps: a method that does not beat it gives the owner nothing. Try `quorate run "
-        "experiments/demo.yaml --set 'method={name: local_only}'`."
+        "To see whether federation helps at all. Try `quorate run experiments/demo.yaml --set 'method={name: "
+        "local_only}'`."
     )
     costs = "One local training per update; each client keeps an adapter as private state."
     sends = "Only messages, in both directions."

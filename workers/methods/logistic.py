@@ -98,10 +98,9 @@ class Logistic(Method):
     """
 
     when = (
-        "Start here if each image has one class. It needs no tuning and about 20 rounds, whatever the number of "
-        "owners, their mix of classes, or what the class names mean to CLIP (docs/photos.md). It trains on the images "
-        "that an owner had at its first update: for new images start a new run. Try `quorate run "
-        "experiments/logistic.yaml`."
+        "Start here if each image has one class. It needs no tuning and about 20 rounds, whatever the owners or class "
+        "names (docs/photos.md). It trains on the images that an owner had at its first update, so start a new run for "
+        "new images. Try `quorate run experiments/logistic.yaml`."
     )
     costs = (
         "Clients: one pass over their features per update; they keep one number for each image, class and candidate. "

@@ -26,10 +26,8 @@ class PerAda(LocalTraining):
     """
 
     when = (
-        "Each owner wants a model for its own images, has many of each class, and the owners' classes differ so much "
-        "that one model does not suit them all. In Quorate's study the personal models were 12 points above `fedavg`, "
-        "and as good as those of `local_only` (docs/studies.md). Public images (`public`) can improve the shared model "
-        "only if the adapter is not linear. Without them set `distilled: 0`. Try `quorate run experiments/perada.yaml`."
+        "Each owner has many images per class and wants its own model. Distillation helps only a non-linear adapter; "
+        "without public images, set `distilled: 0`. Try `quorate run experiments/perada.yaml`."
     )
     costs = (
         "Clients train twice, and each keeps an adapter as private state. In each of the first `distilled` versions a "
@@ -57,7 +55,8 @@ class PerAda(LocalTraining):
     class Params(Training, Teaching):
         """The adapter, how a client trains it, and how a worker distils.
 
-        pull: lambda. distilled: how many versions are distilled, from the first on.
+        pull: how strongly the personal adapter is pulled towards the shared one. distilled: how many versions are
+        distilled, from the first on.
         """
 
         pull: NonNegativeFloat = 0.1

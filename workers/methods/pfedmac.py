@@ -33,10 +33,8 @@ class PFedMac(LocalTraining):
     """
 
     when = (
-        "Each owner has few classes and wants a model for its own images, but there must be a shared one, too. In "
-        "Quorate's study the personal models were 10 points above `fedavg` and 4 below `local_only`, which shares "
-        "nothing. On planted data, where owners had too few images to learn alone, they were above both "
-        "(docs/studies.md). Try `quorate run experiments/pfedmac.yaml`."
+        "Each owner has few classes and wants its own model, but you also need a shared one. Try `quorate run "
+        "experiments/pfedmac.yaml`."
     )
     costs = "`outer_steps` times `inner_steps` steps per update. Each client keeps its model as private state."
     sends = (
@@ -61,13 +59,13 @@ class PFedMac(LocalTraining):
     class Params(Training):
         """The adapter, and how a client trains it with plain gradient steps; `optimiser` and `epochs` have no effect.
 
-        lr: of a batch, whose inner steps share it. lam: the weight of the correlation with the shared model.
-        gamma: the weight of the smooth L1 norm. rho: below it the norm is smooth; at least lr times gamma.
-        eta: how far the shared model's copy moves to the personal model after each batch, as a share of lam.
-        inner_steps: steps of the personal model per batch. outer_steps: batches per task.
-        shrink: mu in mu/2 |theta|^2, which the paper leaves out; mu = lam gives pFedMe. sent: the share of the update's
-        numbers that is sent, the largest ones. edge_rounds: how often the clients of one task train and are averaged
-        before they send; 0 is no edge level. edge_step: how far the edge's model moves to that average, eta_2 lam_2.
+        lr: the learning rate of a batch, shared by its inner steps. lam: the weight of the correlation with the shared
+        model. gamma: the weight of the smooth L1 norm. rho: below it the norm is smooth; at least lr times gamma. eta:
+        how far the shared model's copy moves to the personal model after each batch, as a share of lam. inner_steps:
+        steps of the personal model per batch. outer_steps: batches per task. shrink: mu in mu/2 |theta|^2, which the
+        paper leaves out; mu = lam gives pFedMe. sent: the share of the update's numbers that is sent, the largest ones.
+        edge_rounds: how often the clients of one task train and are averaged before they send; 0 is no edge level.
+        edge_step: how far the edge's model moves to that average, eta_2 lam_2.
         """
 
         lam: NonNegativeFloat = 1.0

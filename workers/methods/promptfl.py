@@ -12,9 +12,8 @@ class PromptFl(LocalTraining):
     """FedAvg of a prompt: the words before the class name become trainable vectors. Image features stay cached."""
 
     when = (
-        "To send as few numbers as possible, if CLIP knows the classes, perhaps by other words. On the clients' test "
-        "images of the drawn data set it was not measurably better than zero-shot (docs/benchmarks.md). Try `quorate "
-        "run experiments/demo.yaml --set 'method={name: promptfl}'`."
+        "To send as little as possible, if CLIP already knows the classes, perhaps by other names. Try `quorate run "
+        "experiments/demo.yaml --set 'method={name: promptfl}'`."
     )
     costs = (
         "Every step passes one text per class through the frozen text tower, which takes several times as long as "

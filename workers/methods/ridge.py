@@ -26,9 +26,9 @@ class Ridge(SumOfMoments):
     """
 
     when = (
-        "The owners together have at least some dozens of images of each class, and the result must not depend on "
-        "chance or on when clients answer. It needs one round and no learning rate. With fewer images `gda` gains "
-        "more. Try `quorate run experiments/ridge.yaml`."
+        "The owners together have dozens of images per class or more, and the result must not depend on chance or "
+        "timing. It needs one round and no learning rate. With fewer images, choose `gda`. Try `quorate run "
+        "experiments/ridge.yaml`."
     )
     costs = (
         "Clients: one pass over their features. The orchestrator: one sum of moments, and one linear system per "

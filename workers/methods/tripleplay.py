@@ -83,12 +83,8 @@ class TriplePlay(LocalMethod):
     """
 
     when = (
-        "Owners have long-tailed data and very little bandwidth. In Quorate's study, of only five versions, it was no "
-        "better than zero-shot, and 3 points below `fedavg` with the same adapter, which sent 14 times the bytes. The "
-        "loss is due to the low rank. For more accuracy set `rank: 64, alpha: 512`: this was 2 points better, about as "
-        "good as `fedavg`, and sent 7 times the bytes of rank 8, half of those of `fedavg`. Generated features take "
-        "most of the time. They did not help the rare classes of icons; on planted data they did, by 4 points, but "
-        "cost 2 over all classes. `rare: 0` leaves them out (docs/studies.md). Try `quorate run "
+        "Owners have long-tailed data and very little bandwidth. For more accuracy, set `rank: 64, alpha: 512`. "
+        "Generating features takes most of the time; `rare: 0` skips it. Try `quorate run "
         "experiments/tripleplay.yaml`."
     )
     costs = (
@@ -117,10 +113,10 @@ class TriplePlay(LocalMethod):
     class Params(Recipe):
         """The three parts, and how a client trains.
 
-        adapter: `gate`, `sdpa` (scaled dot-product attention), or `linear`, which has no attention. rank, alpha: the
-        change of each matrix is alpha/rank B A; rank 0 trains whole matrices, without a frozen base. rare: the share of
-        the most common class up to which rare classes get generated features; 0 generates none. generator_steps: of the
-        GAN's training.
+        adapter: `gate`, `sdpa` (scaled dot-product attention), or `linear`, which has no attention. rank: the rank of
+        each matrix's change; 0 trains whole matrices. alpha: the change is scaled by alpha / rank. rare: the share of
+        the most common class up to which rare classes get generated features; 0 generates none. generator_steps:
+        training steps of the GAN.
         """
 
         adapter: Literal["gate", "sdpa", "linear"] = "gate"

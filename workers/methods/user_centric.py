@@ -36,11 +36,8 @@ class UserCentric(LocalTraining):
     """
 
     when = (
-        "Owners' images or labels contradict each other, and it is unknown whose are alike. Unlike `licfl`, an owner "
-        "also learns from others that resemble it only in part. In Quorate's study it was 39 points above `fedavg` "
-        "where owners used other names, and 13 where they had few classes, but no better than `local_only`: with a "
-        "linear head, an owner with enough images to find those like it learns well alone (docs/studies.md). Try "
-        "`quorate run experiments/user_centric.yaml`."
+        "Owners' images or labels contradict each other, and you do not know whose are alike. Unlike in `licfl`, an "
+        "owner also learns from those that resemble it only in part. Try `quorate run experiments/user_centric.yaml`."
     )
     costs = (
         "Clients: two passes over their images, and then no more than `fedavg`. Each version updates one stream, so a "

@@ -14,8 +14,8 @@ class ZeroShot(Method):
     """Zero-shot CLIP, by the cosine with the class texts. Nothing is trained, so the run ends at version 0."""
 
     when = (
-        "To see what CLIP knows without training. The reports of other runs show it too, beside their result. Try "
-        "`quorate run experiments/demo.yaml --set 'method={name: zero_shot}'`."
+        "To see what CLIP knows without training. Try `quorate run experiments/demo.yaml --set 'method={name: "
+        "zero_shot}'`."
     )
     costs = "Encoding every image once."
     sends = "Only accuracies."

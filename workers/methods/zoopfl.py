@@ -39,10 +39,9 @@ class ZooPFL(Method):
     """
 
     when = (
-        "The model can only be queried, such as a service. Try `epochs: 0` first: on icons the output map alone was as "
-        "good, with 2 % of the queries. Changing the inputs helped where each owner's were shifted. The map can "
-        "unlearn classes that a client has no training images of; if it needs those, set `map_epochs: 0` "
-        "(docs/studies.md)."
+        "The model can only be queried, such as a service. Try `epochs: 0` first: it trains only the output map, with "
+        "far fewer queries. That map can unlearn classes that a client has no training images of; `map_epochs: 0` "
+        "prevents this."
     )
     costs = (
         "Queries for each training image and epoch: 2 (`latent` + `embedding`) with `coordinates`, `directions` + 1 "
@@ -55,7 +54,7 @@ class ZooPFL(Method):
     paper = "Lu et al., ZooPFL: Exploring Black-box Foundation Models for Personalized FL, arXiv 2310.05143"
     deviations = (
         "with `auto_steps` a client with few images of many classes takes shorter steps and offsets its class counts",
-        "only abstract and introduction were at hand: the stages and what is shared are from memory, the estimators "
+        "the stages and what is shared have not been checked against the full paper; the estimators "
         "follow ZO-AE-DS (Zhang et al., ICLR 2022), and the defaults are ours",
         "the auto-encoder is linear with tied weights, and sees images at 16 x 16 pixels",
         "what the auto-encoder cannot reconstruct is added to its output, unless `keep_detail` is false",
@@ -67,12 +66,13 @@ class ZooPFL(Method):
     class Params(Querying, AutoSteps):
         """The black box, the auto-encoder, and the three stages of training.
 
-        latent, embedding: numbers in the code of an input, and in a client's private part of it. keep_detail: add what
-        the auto-encoder loses to its output. pretrain_versions, pretrain_epochs, pretrain_lr: how the auto-encoder is
-        trained first. estimator: `coordinates` takes a central difference for each number of the code, `random` a
-        forward difference along random directions. directions: how many of those. mu: the length of these steps.
-        epochs: of zeroth-order steps in each task. lr, embedding_lr: Adam's learning rates for encoder and embedding.
-        map_epochs, map_lr: how the private output map is trained. batch: images per step.
+        latent: the length of an input's code. embedding: the length of a client's private embedding. keep_detail: add
+        what the auto-encoder loses to its output. pretrain_versions: versions that only train the auto-encoder.
+        pretrain_epochs: its epochs per task. pretrain_lr: its learning rate. estimator: `coordinates` takes a central
+        difference for each number of the code, `random` a forward difference along random directions. directions: the
+        number of random directions. mu: the step of the finite differences. epochs: zeroth-order epochs per task. lr:
+        the encoder's learning rate. embedding_lr: the embedding's learning rate. map_epochs: epochs of the output map
+        per task. map_lr: its learning rate. batch: images per step.
         """
 
         latent: Annotated[int, Field(ge=1, le=1024)] = 32

@@ -18,10 +18,8 @@ class Momentum(Transform):
     """
 
     when = (
-        "With `centered_clipping`, for owners that are asked in nearly every version and whose updates are noisy, "
-        "because they train on few batches. Updates of whole epochs vary little, so it gains nothing there "
-        "(docs/benchmarks.md). Not in short runs: beta 0.9 cost 8.5 points in ten versions; in forty no difference "
-        "could be measured."
+        "With `centered_clipping`, in long runs whose owners are asked nearly every version and train on few batches. "
+        "It costs accuracy in short runs (docs/benchmarks.md)."
     )
     costs = "Private state as large as the model for each client. m becomes outdated while its client is not selected."
     sends = "As many bytes as without it."

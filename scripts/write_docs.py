@@ -1,0 +1,23 @@
+"""`make docs`: write the generated pages from the code and the stored results. Nothing is measured."""
+
+from pathlib import Path
+
+from benchmarks import page
+from quorate.orchestrator.experiment import key_list
+from scripts import plugin_pages
+
+DOCS = Path(__file__).parent.parent / "docs"
+
+
+def main() -> None:
+    pages = plugin_pages.pages() | {"experiment.md": key_list.as_markdown() + "\n"}
+    for stale in [*DOCS.glob("methods/*.md"), *DOCS.glob("plugins/*.md")]:
+        stale.unlink()
+    for path, text in pages.items():
+        (DOCS / path).parent.mkdir(exist_ok=True)
+        (DOCS / path).write_text(text, encoding="utf-8")
+    page.write()
+
+
+if __name__ == "__main__":
+    main()
