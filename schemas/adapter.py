@@ -1,12 +1,13 @@
 """The metadata of an adapter file (`adapter.safetensors`). Each field is stored as JSON under its name."""
 
 import operator
-from typing import Self
+from typing import Self, get_args
 
 from pydantic import Field, NonNegativeInt, model_validator
 
 from quorate.schemas.base import Choice, Frozen, Name, Sha256, Shown
 from quorate.schemas.class_scores import Share
+from quorate.schemas.experiment import Fit
 from quorate.schemas.objective import StoredObjective
 
 PRIVATE = "private."
@@ -39,6 +40,11 @@ class AdapterFacts(Frozen):
     version: NonNegativeInt
     sha256: Sha256
     thresholds: tuple[Share, ...] = Field(default=(), exclude_if=operator.not_)
+
+    @property
+    def fit(self) -> Fit | None:
+        """The run's `model.fit`, which is a parameter of its backbone."""
+        return next((fit for fit in get_args(Fit) if fit == self.backbone.params.get("fit")), None)
 
     @model_validator(mode="after")
     def _check_classes(self) -> Self:

@@ -15,6 +15,7 @@ from pydantic import (
     PositiveFloat,
     PositiveInt,
     SerializerFunctionWrapHandler,
+    ValidationInfo,
     field_serializer,
     field_validator,
     model_validator,
@@ -52,15 +53,27 @@ class Data(Frozen):
     partition: Choice | None = None
 
 
+Fit = Literal["crop", "pad", "squash"]
+"""How an image is brought into the square that a backbone takes."""
+
+
+def with_fit(backbone: Choice, fit: Fit | None) -> Choice:
+    """The backbone with the fit as its parameter. So the fit goes wherever the backbone goes, e.g. into adapters."""
+    return Choice(name=backbone.name, params={**backbone.params, "fit": fit}) if fit else backbone
+
+
 class Model(Frozen):
     """The frozen CLIP, its prompts, and the classes.
 
+    fit: how an image becomes a square: `crop` keeps its middle, `pad` adds black borders, and `squash` distorts it.
+    With null the backbone decides: SigLIP squashes, and most others crop.
     backbone: the frozen CLIP: a plugin, or the name of a model on the Hugging Face hub.
     prompts: texts with `{}` for the class name; their features are averaged.
     classes: null stands for the classes of all clients, sorted.
     """
 
-    backbone: Choice = Choice(name="tiny")
+    fit: Fit | None = Field(default=None, exclude_if=operator.not_)  # first, because `_apply_fit` reads it
+    backbone: Choice = Field(default=Choice(name="tiny"), validate_default=True)
     prompts: tuple[str, ...] = ("a picture of a {}",)
     classes: tuple[Label, ...] | None = None
 
@@ -75,6 +88,11 @@ class Model(Frozen):
         if re.fullmatch(HUB_NAME, backbone.name):
             return Choice(name="open_clip", params={**backbone.params, "repo": backbone.name})
         return backbone
+
+    @field_validator("backbone")
+    @classmethod
+    def _apply_fit(cls, backbone: Choice, info: ValidationInfo) -> Choice:
+        return with_fit(backbone, info.data.get("fit"))
 
     @model_validator(mode="after")
     def _check_classes(self) -> Self:

@@ -236,7 +236,7 @@ def _loaded(package: str, choice: Choice, allowed: Collection[str] | None) -> An
 def _setting(facts: AdapterFacts) -> experiment.Setting:
     """The setting of the run, as far as the adapter's facts determine it."""
     try:
-        model = Model(backbone=facts.backbone, prompts=facts.prompts, classes=facts.classes or None)
+        model = Model(fit=facts.fit, backbone=facts.backbone, prompts=facts.prompts, classes=facts.classes or None)
         original = Experiment(
             name=facts.run,
             seed=facts.seed,

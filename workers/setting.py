@@ -69,7 +69,8 @@ class Setting:
     backbones: Callable[[Choice], Features] | None = None
 
     def with_backbone(self, backbone: Choice | None) -> "Setting":
-        """The same classes with another backbone; None keeps this one. Raises ConfigError."""
+        """The same classes with another backbone; None keeps this one. `model.fit` holds for it. Raises ConfigError."""
+        backbone = backbone and experiment.with_fit(backbone, self.experiment.model.fit)
         if backbone is None or backbone == self.experiment.model.backbone:
             return self
         assert self.backbones is not None, "`agree` sets it"

@@ -12,9 +12,10 @@ from quorate.orchestrator.experiment.following import fitting_codec, fitting_rou
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.experiment.plugin_list import FAMILIES
 from quorate.orchestrator.experiment.privacy_rules import privacy_conflicts
+from quorate.schemas.adapter import AdapterFacts
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import ConfigError, PluginError
-from quorate.schemas.experiment import MAX_CLIENTS_PER_TASK, Data, Experiment, Simulate, with_default
+from quorate.schemas.experiment import MAX_CLIENTS_PER_TASK, Data, Experiment, Model, Simulate, with_default, with_fit
 from quorate.schemas.input_parsing import Location
 from quorate.schemas.validation_errors import parse, shorten
 from quorate.workers import plugins
@@ -48,6 +49,7 @@ def parse_experiment(document: Document, folder: Path) -> Experiment:
     for key in ("privacy", "secure_aggregation"):  # to YAML this is null, which would turn the protection off
         if document.written((key,)) == "":
             raise ConfigError(f"{document.place((key,))}: {key} has no value", hint=f"see `quorate list {key}`")
+    _refuse_fit(experiment.model)
     changed = document.changed()
 
     def parsed(plugin: type[Any], choice: Choice, at: Location) -> dict[str, Any]:
@@ -72,6 +74,7 @@ def normalised(experiment: Experiment) -> Experiment:
 def plan(experiment: Experiment) -> Plan:
     """Load all plugins of the experiment and check that they go together. Raises PluginError, ConfigError."""
     simulate = experiment.simulate or Simulate()
+    _refuse_fit(experiment.model)
     result = Plan(
         experiment=experiment,
         method=plugins.load(FAMILIES["method"], experiment.method),
@@ -94,8 +97,15 @@ def plan(experiment: Experiment) -> Plan:
     return result
 
 
+def _refuse_fit(model: Model) -> None:
+    """Refuse `model.fit` for a backbone from outside that does not take it. Raises ConfigError, PluginError."""
+    if model.fit and "fit" not in _class(FAMILIES["backbone"], model.backbone).Params.model_fields:
+        hint = "leave out model.fit, or give the backbone a parameter `fit` for its `preprocess`"
+        raise ConfigError(f"model.fit: the backbone {model.backbone.name} cannot {model.fit} images", hint=hint)
+
+
 def _with_start(experiment: Experiment, folder: Path) -> Experiment:
-    """The experiment with the file of the adapter that it starts from, and with that adapter's prompts if it has none.
+    """The experiment with the file of the adapter that it starts from, and that adapter's prompts and fit by default.
 
     Raises ConfigError.
     """
@@ -103,8 +113,16 @@ def _with_start(experiment: Experiment, folder: Path) -> Experiment:
         return experiment
     file, model = starting_model.find(experiment.start_from, folder), experiment.model
     if experiment.defaults != "0.3":
-        model = with_default(model, "prompts", starting_model.read(file).facts.prompts)
+        facts = starting_model.read(file).facts
+        model = _with_fit_of(facts, with_default(model, "prompts", facts.prompts))
     return experiment.model_copy(update={"start_from": str(file), "model": model})
+
+
+def _with_fit_of(earlier: AdapterFacts, model: Model) -> Model:
+    """The model with the fit of an earlier run, unless it has its own or another kind of backbone."""
+    if not earlier.fit or model.backbone.params.get("fit") or model.backbone.name != earlier.backbone.name:
+        return model
+    return model.model_copy(update={"fit": earlier.fit, "backbone": with_fit(model.backbone, earlier.fit)})
 
 
 def _with_private_counts(experiment: Experiment) -> Experiment:

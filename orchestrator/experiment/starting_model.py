@@ -138,7 +138,9 @@ def _mismatch(adapter: Adapter, agreed: Setting, method: Method) -> str:
     facts, classes = adapter.facts, agreed.classes or ()
     if facts.backbone_fingerprint != agreed.fingerprint:
         here, there = str(agreed.fingerprint)[:12], facts.backbone_fingerprint[:12]
-        return f"belongs to another backbone: {facts.backbone.name} {there}, but this run has {here}"
+        fits = [b.params.get("fit") or "unset" for b in (facts.backbone, agreed.experiment.model.backbone)]
+        cause = " (its model.fit is {}, and this run's is {})".format(*fits) if fits[0] != fits[1] else ""
+        return f"belongs to another backbone: {facts.backbone.name} {there}, but this run has {here}{cause}"
     if facts.objective != agreed.experiment.objective:
         return f"has the objective {facts.objective}, but this run has {agreed.experiment.objective}"
     if dropped := unknown_names(facts.classes, classes):

@@ -18,10 +18,12 @@ from quorate.orchestrator.storage.run_folder import read_report
 from quorate.schemas.adapter import AdapterFacts
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import ConfigError
+from quorate.schemas.experiment import Fit
 from quorate.workers import adapter_file, onnx_model
 from quorate.workers.adapter_file import Adapter, with_weights
 from quorate.workers.classifier import Classifier, attached, classifier
 from quorate.workers.models import _export
+from quorate.workers.models._fit import RESIZE_MODES, fit_of
 from quorate.workers.standard_settings import standard_settings
 from quorate.workers.tensors import size
 
@@ -69,8 +71,8 @@ for path in others:
 if unreadable:
     sys.exit(1)
 '''
-"""The program in an export. It needs open_clip and torch and works for any method. `decoding` is a copy of the module
-that reads images in training."""
+"""The program in an export. It needs open_clip and torch and works for any method. `decoding` is a copy of the modules
+that read images in training."""
 
 TEXTS = """
 while "--text" in sys.argv[:-1]:
@@ -117,7 +119,7 @@ def export(
         onnx_model.require_libraries()
     adapter = chosen(run_folder.find_best(folder) if best else folder, group, client, plugins, site)
     report, events = read_report(folder / "report.json"), read_journal(folder)
-    environment, tag = settings.read(), _export.tag(adapter.facts.backbone)
+    environment, tag, fit = settings.read(), _export.tag(adapter.facts.backbone), adapter.facts.fit
     model = classifier(with_weights(adapter, weights), environment.cache, plugins)
     is_personal = client is None and not report.privacy and has_personal_models(adapter.facts.method.name)
     clients = personal_adapters(adapter, events, connect_blobs(environment, warn_once)) if is_personal else {}
@@ -125,12 +127,14 @@ def export(
     with run_folder.atomic_folder(to) as part:
         if tag is None:
             _export.write(model.features.backbone, part / "backbone")
-        _write(part, adapter, model, load_arguments(tag))
+        _write(part, adapter, model, load_arguments(tag, fit=fit))
         for name, own in clients.items():
-            _write(part / "clients" / name, own, attached(own, model.features, plugins), load_arguments(tag, "../../"))
+            arguments = load_arguments(tag, "../../", fit)
+            _write(part / "clients" / name, own, attached(own, model.features, plugins), arguments)
         card = model_card.CardData(
             _shown(adapter.facts), report, tuple(events), tag, size(adapter.tensors), is_personal, tuple(clients),
             model.module.cached, onnx_model.write(model, part / "model.onnx") if onnx else None,
+            fit_of(_export.preprocessing(model.features.backbone)),
         )  # fmt: skip
         (part / "README.md").write_text(model_card.write(card), encoding="utf-8")
     return card.personal_note
@@ -143,9 +147,13 @@ def _refuse_other_backbones(adapter: Adapter, clients: dict[str, Adapter]) -> No
         raise ConfigError(f"{elsewhere[0]} has its own backbone", hint="export one client at a time, with --client")
 
 
-def load_arguments(tag: tuple[str, str] | None, up: str = "") -> str:
-    """The arguments with which load.py calls open_clip. up: the path from load.py to the folder with `backbone`."""
-    return f"{tag[0]!r}, pretrained={tag[1]!r}" if tag else f"""f"local-dir:{{here / '{up}backbone'}}\""""
+def load_arguments(tag: tuple[str, str] | None, up: str = "", fit: Fit | None = None) -> str:
+    """The arguments with which load.py calls open_clip. up: the path from load.py to the folder with `backbone`.
+
+    fit: that of the run. Only a tag needs it, because the folder has it in its config.
+    """
+    mode = f", image_resize_mode={RESIZE_MODES[fit]!r}" if fit else ""
+    return f"{tag[0]!r}, pretrained={tag[1]!r}{mode}" if tag else f"""f"local-dir:{{here / '{up}backbone'}}\""""
 
 
 def _write(folder: Path, adapter: Adapter, model: Classifier, arguments: str) -> None:

@@ -16,6 +16,7 @@ from quorate.orchestrator.storage.outages import warn_once
 from quorate.schemas.adapter import PERSONAL, PRIVATE
 from quorate.schemas.errors import BlobError, CodecError, ConfigError, StoreError
 from quorate.schemas.evaluations import Evaluations
+from quorate.schemas.experiment import with_fit
 from quorate.schemas.messages import OWN, BlobRef
 from quorate.schemas.run_records import Event, home
 from quorate.workers.adapter_file import Adapter, by_group, of_group
@@ -146,7 +147,7 @@ def _on_its_backbone(adapter: Adapter) -> Adapter:
         backbone = named.adapters[name].backbone
     except (KeyError, ValidationError):
         raise ConfigError("the adapter is for another backbone than its run, and does not say for which") from None
-    changes = {"backbone": backbone or facts.backbone, "backbone_fingerprint": own}
+    changes = {"backbone": with_fit(backbone or facts.backbone, facts.fit), "backbone_fingerprint": own}
     return Adapter(facts.model_copy(update=changes), adapter.tensors)
 
 

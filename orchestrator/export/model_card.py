@@ -18,6 +18,7 @@ from quorate.schemas.class_scores import ranking_scores
 from quorate.schemas.disclosure import disclosures
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.evaluations import Evaluations
+from quorate.schemas.experiment import Fit
 from quorate.schemas.objective import ACCURACY
 from quorate.schemas.privacy import PrivacySpent
 from quorate.schemas.report import Report
@@ -46,6 +47,12 @@ PURPOSE = {
     "captions": "matches images with texts",
 }
 
+FITS = {
+    "crop": "The model sees only the middle square of an image (`resize_mode: shortest` in `config.json`).",
+    "pad": "The model sees the whole image, padded to a square with black (`resize_mode: longest` in `config.json`).",
+    "squash": "The model sees the whole image, squashed to a square (`resize_mode: squash` in `config.json`).",
+}
+
 DECODING_NEEDS = "needs Pillow and numpy, for DICOM also pydicom and imagecodecs, and for HEIC pillow-heif"
 
 PROGRAM = {
@@ -65,7 +72,7 @@ class CardData:
 
     is_personal: whether clients may have personal models. clients: those whose personal models are in the export.
     is_cached: whether the method learns from features and does not change the image tower.
-    onnx_difference: between onnxruntime and torch, if the export has an ONNX model.
+    onnx_difference: between onnxruntime and torch, if the export has an ONNX model. fit: the one in force.
     """
 
     facts: AdapterFacts
@@ -77,6 +84,7 @@ class CardData:
     clients: Sequence[str] = ()
     is_cached: bool = True
     onnx_difference: float | None = None
+    fit: Fit | None = None
 
     @property
     def personal_note(self) -> str:
@@ -145,6 +153,7 @@ def _use(card: CardData) -> list[str]:
         "## Use",
         f"```sh\npip install {requirements}\npython load.py IMAGE_OR_FOLDER...{usage}\n```",
         _table(("file", "content"), rows),
+        *([FITS[card.fit]] if card.fit else []),
         "The export was made with these versions. Another version of torch may not load `adapter.pt2`.",
         "torch may unpickle parts of `adapter.pt2`, so load it only if you trust its source.",
         f"Backbone: {_text(_backbone(card))}, fingerprint `{card.facts.backbone_fingerprint}`. "

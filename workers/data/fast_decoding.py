@@ -26,7 +26,8 @@ def resized(path: Path, data: bytes, transform: ImageTransform) -> Bytes:
     if pixels is None:
         return transform.resized(image_files.decode(path, data), resampling.resize)
     height, width = pixels.shape
-    return resampling.resize_pixels(pixels, *transform.size_and_crop((width, height)), transform.interpolation)
+    size, box = transform.size_and_crop((width, height))
+    return transform.padded(resampling.resize_pixels(pixels, size, box, transform.interpolation))
 
 
 def decode_jpeg(data: bytes) -> resampling.Pixels | None:

@@ -29,7 +29,8 @@ def resize_with_pillow(image: Image.Image, size: tuple[int, int], box: Box, inte
 class ImageTransform:
     """size: pixels a side of the square that a model takes. squash: whether the whole image is scaled to that square.
 
-    Else the short side is scaled to `size`, and the long one is cropped to its middle. mean, std: of each channel.
+    pad: whether the long side is scaled to `size`, and the short one gets black borders. Without both, the short side
+    is scaled to `size`, and the long one is cropped to its middle. mean, std: of each channel.
     """
 
     size: int
@@ -37,21 +38,31 @@ class ImageTransform:
     interpolation: str
     mean: tuple[float, ...]
     std: tuple[float, ...]
+    pad: bool = False
 
     @classmethod
     def of(cls, preprocess: Mapping[str, Any]) -> Self | None:
         """The transform for these arguments of open_clip's PreprocessCfg; None if this module cannot do the same."""
         size, mode, filter_ = (preprocess.get(name) for name in ("size", "resize_mode", "interpolation"))
-        if not isinstance(size, int) or mode not in ("shortest", "squash") or filter_ not in FILTERS:
+        pad = mode == "longest" and not preprocess.get("fill_color")
+        if not isinstance(size, int) or not (pad or mode in ("shortest", "squash")) or filter_ not in FILTERS:
             return None
-        return cls(size, mode == "squash", filter_, tuple(preprocess["mean"]), tuple(preprocess["std"]))
+        return cls(size, mode == "squash", filter_, tuple(preprocess["mean"]), tuple(preprocess["std"]), pad)
 
     def resized(self, image: Image.Image, resize: Resize = resize_with_pillow) -> Bytes:
         """The pixels of an RGB image in the size of the model, uint8 (3, size, size)."""
-        return resize(image, *self.size_and_crop(image.size), self.interpolation)
+        return self.padded(resize(image, *self.size_and_crop(image.size), self.interpolation))
+
+    def padded(self, pixels: Bytes) -> Bytes:
+        """The pixels in the middle of a black square of the model's size."""
+        gaps = [self.size - side for side in pixels.shape[1:]]
+        return np.pad(pixels, [(0, 0), *((gap // 2, gap - gap // 2) for gap in gaps)]) if any(gaps) else pixels
 
     def size_and_crop(self, sides: tuple[int, int]) -> tuple[tuple[int, int], Box]:
         """The width and height to which an image with these sides is scaled, and the part of that which is kept."""
+        if self.pad:
+            width, height = (max(1, round(side / (max(sides) / self.size))) for side in sides)
+            return (width, height), (0, 0, width, height)
         width, height = (self.size if self.squash else int(self.size * side / min(sides)) for side in sides)
         left, top = (round((side - self.size) / 2) for side in (width, height))
         return (width, height), (left, top, left + self.size, top + self.size)

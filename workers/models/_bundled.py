@@ -7,6 +7,7 @@ from typing import ClassVar
 from quorate.schemas.base import Frozen
 from quorate.workers.models._build import Checkpoint
 from quorate.workers.models._clip import Clip
+from quorate.workers.models._fit import with_fit
 
 WEIGHTS = Path(__file__).parent / "weights"
 MEAN, STD = (0.48145466, 0.4578275, 0.40821073), (0.26862954, 0.26130258, 0.27577711)
@@ -28,4 +29,5 @@ class Bundled(Clip):
         architecture = json.loads(config.read_text(encoding="utf-8"))
         size = architecture["vision_cfg"]["image_size"]
         preprocess = {"size": size, "mean": MEAN, "std": STD, "interpolation": "bicubic", "resize_mode": "shortest"}
+        preprocess = with_fit(preprocess, getattr(self.params, "fit", None))  # a subclass may have other parameters
         return Checkpoint(self.file, config.with_suffix(".safetensors"), architecture, preprocess, config)

@@ -21,6 +21,7 @@ from quorate.schemas.errors import ConfigError
 from quorate.workers.models import _folder, _transformers
 from quorate.workers.models._build import Checkpoint, Precision, library
 from quorate.workers.models._clip import Clip
+from quorate.workers.models._fit import FitParameter, with_fit
 from quorate.workers.models._weights import HINT, one_line
 
 LOCAL = "local-dir:"
@@ -41,7 +42,7 @@ class OpenClip(Clip):
         images are preprocessed as for its tag, or as for OpenAI's models. quick_gelu: whether a file without a tag was
         trained with QuickGELU (OpenAI's, MetaCLIP's and some DFN's were). precision: of the computation in the towers.
         repo: a CLIP or SigLIP of transformers on the Hugging Face hub, e.g. google/siglip-base-patch16-224, or
-        NAME@REVISION. A folder that transformers has saved goes into `weights`.
+        NAME@REVISION. A folder that transformers has saved goes into `weights`. fit: `model.fit` sets it.
         """
 
         model: str | None = None
@@ -50,6 +51,7 @@ class OpenClip(Clip):
         quick_gelu: bool | None = None
         precision: Precision = "fp32"
         repo: str | None = None
+        fit: FitParameter = None
 
         @model_validator(mode="after")
         def _some_source(self) -> Self:
@@ -89,7 +91,7 @@ class OpenClip(Clip):
             raise ConfigError("open_clip computes CoCa only in fp32", hint="leave out model.backbone.params.precision")
         size = found.architecture["vision_cfg"].get("image_size", 224)
         preprocess = asdict(library().transform.PreprocessCfg(**{**found.preprocess, "size": size}))
-        return replace(found, preprocess=preprocess, precision=self.params.precision)
+        return replace(found, preprocess=with_fit(preprocess, self.params.fit), precision=self.params.precision)
 
     def _locate(self) -> Checkpoint:
         model, where = self.params.model or "", self.params.weights

@@ -6,6 +6,7 @@ from functools import cached_property
 
 from quorate.schemas.base import Frozen
 from quorate.workers.models._bundled import WEIGHTS, Bundled
+from quorate.workers.models._fit import FitParameter
 
 
 class Small(Bundled):
@@ -14,7 +15,9 @@ class Small(Bundled):
     file = "small"
 
     class Params(Frozen):
-        """No parameters."""
+        """fit: `model.fit` sets it."""
+
+        fit: FitParameter = None
 
     @cached_property
     def words(self) -> set[str]:

@@ -4,6 +4,7 @@ from collections.abc import Sequence
 
 from quorate.schemas.base import Frozen
 from quorate.workers.models._bundled import MEAN, STD, WEIGHTS, Bundled
+from quorate.workers.models._fit import FitParameter
 
 __all__ = ["MEAN", "STD", "THINGS", "WEIGHTS", "Tiny"]
 
@@ -20,7 +21,9 @@ class Tiny(Bundled):
     file = "tiny"
 
     class Params(Frozen):
-        """No parameters."""
+        """fit: `model.fit` sets it."""
+
+        fit: FitParameter = None
 
     def unknown(self, names: Sequence[str]) -> list[str]:
         """The names with a word outside its training captions, because the text tower cannot tell such words apart."""
