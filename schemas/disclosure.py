@@ -116,7 +116,7 @@ DISCLOSURES = (
     ),
 )
 
-POOL_ONLY = {"Description": "split", "SplitRecord": "keys is_complete"}
+POOL_ONLY = {"Description": "split", "SplitRecord": "keys is_complete keeps_groups", "SplitChanges": "copied grouped"}
 """Fields that only a simulation fills."""
 
 

@@ -21,10 +21,12 @@ class SplitRecord(Frozen):
     """The parts of the images of a run, and of the runs that it started from.
 
     keys: by use, the hashes of the images' contents, names and groups. is_complete: no earlier run lacked a record.
+    keeps_groups: the images have groups, and the partition kept each with one client.
     """
 
     keys: dict[Use, Keys] = Field(repr=False)
     is_complete: bool = True
+    keeps_groups: bool = Field(default=False, exclude_if=lambda keeps: not keeps)
 
 
 class EarlierRun(Frozen):
@@ -36,12 +38,15 @@ class EarlierRun(Frozen):
 
 
 class SplitChanges(Frozen):
-    """How the split of a run relates to that of the run that it starts from.
+    """How the split of a run relates to that of the run that it starts from, and what weakens its test.
 
-    new: images that no earlier run had. not_tested: images that the data set aside for testing, but that an earlier run
-    learned from. is_complete: as in SplitRecord.
+    new: images that no earlier run had. not_tested: images that the data set aside for testing, but that a model
+    learns or has learned from. is_complete: as in SplitRecord.
+    copied, grouped: test images with a copy, or with an image of their group, in training. Only the pool tells them.
     """
 
     new: int = Field(ge=0, le=2**53)
     not_tested: int = Field(ge=0, le=2**53)
     is_complete: bool
+    copied: int = Field(default=0, ge=0, le=2**53, exclude_if=lambda count: not count)
+    grouped: int = Field(default=0, ge=0, le=2**53, exclude_if=lambda count: not count)

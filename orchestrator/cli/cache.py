@@ -9,6 +9,7 @@ from contextlib import suppress
 from pathlib import Path
 
 import click
+from pydantic import Field
 from rich.table import Table
 
 from quorate.infra import settings
@@ -18,6 +19,9 @@ from quorate.schemas.base import Frozen
 from quorate.schemas.errors import ConfigError, StoreError
 from quorate.workers.data.feature_cache.claims import CLAIMS
 from quorate.workers.data.feature_cache.sqlite_store import SqliteStore
+
+THUMBNAILS = "thumbnails.sqlite"
+"""As in `workers.data.thumbnails`, which takes long to import."""
 
 
 class Kept(Frozen):
@@ -38,12 +42,13 @@ class Drawn(Frozen):
 
 
 class Cache(Frozen):
-    """The whole cache. features: the most recently used first."""
+    """The whole cache. features: the most recently used first. thumbnails_bytes: of what copies are recognised by."""
 
     folder: Path
     size_bytes: int
     features: tuple[Kept, ...]
     drawn: tuple[Drawn, ...]
+    thumbnails_bytes: int = Field(default=0, exclude_if=lambda size: not size)
 
 
 @click.command()
@@ -62,13 +67,14 @@ def cache(prune: bool, unused_days: float | None, keep_gb: float | None, as_json
         for kept in to_delete(contents.features, oldest, None if keep_gb is None else keep_gb * 1e9):
             for path in _files(folder / "features" / f"{kept.fingerprint}.sqlite"):
                 SqliteStore(path).clear()
+        _prune_thumbnails(folder, oldest, None if keep_gb is None else keep_gb * 1e9)
         before, contents = contents, read_cache(folder)
         click.echo(f"freed {formatting.size(max(0, before.size_bytes - contents.size_bytes))}", err=True)
     if as_json:
         click.echo(contents.model_dump_json(indent=2))
         return
     console = formatting.stdout()
-    if contents.features or contents.drawn:
+    if contents.size_bytes:
         console.print(_table(contents))
     formatting.print_lines(console, f"{folder}: {formatting.size(contents.size_bytes)}")
 
@@ -83,14 +89,32 @@ def to_delete(features: tuple[Kept, ...], oldest: float | None, most: float | No
             yield kept
 
 
+def _prune_thumbnails(folder: Path, oldest: float | None, most: float | None) -> None:
+    """Thumbnails take less time to compute than features, so they only get the space that features leave."""
+    contents, path = read_cache(folder), folder / THUMBNAILS
+    if contents.thumbnails_bytes:
+        size = contents.thumbnails_bytes + sum(kept.size_bytes for kept in contents.features)
+        if (oldest is not None and path.stat().st_mtime < oldest) or (most is not None and size > most):
+            SqliteStore(path).clear()
+
+
 def read_cache(folder: Path) -> Cache:
     """What is in a cache. Changes nothing."""
     stores = [_kept(path) for path in (folder / "features").glob("*.sqlite")]
     features = sorted((k for k in stores if k.images != 0 or k.texts != 0), key=lambda k: k.used, reverse=True)
     sets = [p for p in folder.glob("*/*") if p.is_dir() and not p.name.startswith(".")]
     drawn = tuple(Drawn(name=f"{p.parent.name}/{p.name}", size_bytes=_size(p)) for p in sorted(sets))
-    size = sum(k.size_bytes for k in features) + sum(d.size_bytes for d in drawn)
-    return Cache(folder=folder, size_bytes=size, features=tuple(features), drawn=drawn)
+    thumbnails = _thumbnails_size(folder / THUMBNAILS)
+    size = sum(k.size_bytes for k in features) + sum(d.size_bytes for d in drawn) + thumbnails
+    return Cache(folder=folder, size_bytes=size, features=tuple(features), drawn=drawn, thumbnails_bytes=thumbnails)
+
+
+def _thumbnails_size(path: Path) -> int:
+    """0 if the file is missing or was emptied."""
+    with suppress(StoreError):
+        if not SqliteStore(path).count_by_kind():
+            return 0
+    return path.stat().st_size if path.exists() else 0
 
 
 def _kept(path: Path) -> Kept:
@@ -120,4 +144,6 @@ def _table(contents: Cache) -> Table:
         counts = ("damaged", "") if k.images is None else (f"{k.images:,}", f"{k.texts:,}")
         rows.append((f"features {k.fingerprint[:12]}", *counts, formatting.size(k.size_bytes), formatting.ago(k.used)))
     rows += [(f"drawn {d.name}", "", "", formatting.size(d.size_bytes), "") for d in contents.drawn]
+    if contents.thumbnails_bytes:
+        rows.append(("thumbnails", "", "", formatting.size(contents.thumbnails_bytes), ""))
     return formatting.table(("kept", "images", "texts", "size", "used"), rows)

@@ -1,6 +1,6 @@
 """Divides images among owners: clients, which train, and owners of held-out domains, which are only evaluated."""
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
 from pathlib import Path
@@ -13,6 +13,9 @@ from quorate.schemas.experiment import Data
 from quorate.schemas.names import matching_name
 from quorate.schemas.objective import IN_WORDS, Objective
 from quorate.schemas.validation_errors import suggestion
+from quorate.workers.data.group_partition import partition_groups
+from quorate.workers.data.group_split import kept_together, units_of
+from quorate.workers.data.image_copies import with_copies
 from quorate.workers.data.images import NO_DOMAIN, Images, Indices
 from quorate.workers.data.owner_names import owner_names
 from quorate.workers.data.train_test_split import Parts, all_for_testing, grouped, permuted, predefined, stratified
@@ -82,11 +85,11 @@ class Owners:
 
 
 def read_owners(data: Data, *, seed: int, cache: Path, site: str | None = None) -> Owners:
-    """The owners of the images that a data set holds now. Raises DataError, PluginError.
+    """The owners of the images that a data set holds now, as in a first run. Raises DataError, PluginError.
 
-    cache: the folder for data sets that are generated or downloaded. seed, site: as in `owners_of`.
+    cache: the folder for thumbnails, and data sets that are generated or downloaded. seed, site: as in `owners_of`.
     """
-    return owners_of(read_images(data, cache), data, seed=seed, site=site)
+    return owners_of(with_copies(read_images(data, cache), cache), data, seed=seed, site=site)
 
 
 def read_images(data: Data, cache: Path) -> Images:
@@ -103,7 +106,8 @@ def owners_of(images: Images, data: Data, *, seed: int, site: str | None = None)
     Clients and a split that the data set itself gives are kept. In the pool, clients are named by the data set or by
     the partition; without either there is one, `client-0`. At a site, clients are called `<site>.<client>`, or `<site>`
     if there is only one, and owners of held-out domains `<site>.<domain>`. A domain such as `Real World` becomes
-    `Real_World` in names. Depends only on the images and the seed. Raises DataError, PluginError.
+    `Real_World` in names. A group stays with one client of a partition, and groups and copies stay in one part.
+    Depends only on the images and the seed. Raises DataError, PluginError.
     """
     hold_out = _held_out_domains(data.hold_out, images)
     images = _with_split_or_domains(images, hold_out)
@@ -117,7 +121,7 @@ def owners_of(images: Images, data: Data, *, seed: int, site: str | None = None)
         name: np.flatnonzero([d == domain for d in images.domains])
         for domain, name in owner_names(hold_out, site, taken=mine).items()
     }
-    return Owners(
+    owners = Owners(
         clients={k: Owner(k, own := images.take(v), _split(data, k, own, seed)) for k, v in sorted(mine.items())},
         held_out={k: Owner(k, images.take(v), all_for_testing(len(v))) for k, v in sorted(held.items())},
         classes=images.classes,
@@ -126,6 +130,30 @@ def owners_of(images: Images, data: Data, *, seed: int, site: str | None = None)
         notes=images.notes,
         objective=images.objective,
     )
+    return _with_whole_units(owners, images, mine | held, seed) if _has_units(images, data) else owners
+
+
+def _has_units(images: Images, data: Data) -> bool:
+    """Whether some images must be in one part. Copies alone do not change the paper's split."""
+    has_copies = len(set(images.copies)) < len(images.copies)
+    return not images.is_pinned and (bool(images.groups) or (has_copies and data.split != "permutation"))
+
+
+def _with_whole_units(owners: Owners, images: Images, owned: Mapping[str, Indices], seed: int) -> Owners:
+    """The owners with groups and copies in one part. Held-out images of units that clients learn from are not tested.
+
+    owned: the images of each owner.
+    """
+    before = {name: (owned[name], owner.parts) for name, owner in owners.clients.items()}
+    parts = kept_together(images, before, np.random.default_rng(derive(seed, "units")))
+    units = units_of(images)
+    learned = {units[i] for name, own in parts.items() for i in owned[name][np.concatenate([own.train, own.val])]}
+    held_out = {}
+    for name, owner in owners.held_out.items():
+        test = np.flatnonzero([units[i] not in learned for i in owned[name]])
+        held_out[name] = replace(owner, parts=replace(owner.parts, test=test))
+    clients = {name: replace(owner, parts=parts[name]) for name, owner in owners.clients.items()}
+    return replace(owners, clients=clients, held_out=held_out)
 
 
 def _with_split_or_domains(images: Images, hold_out: Collection[str]) -> Images:
@@ -154,7 +182,10 @@ def _partition(choice: Choice | None, images: Images, seed: int) -> dict[str, In
     if choice is None:
         return {"": np.arange(len(images), dtype=np.int64)}
     generator = np.random.default_rng(derive(seed, "partition"))
-    shares: dict[str, Indices] = load("quorate.workers.partitions", choice).split(images, generator)
+    partition = load("quorate.workers.partitions", choice)
+    if images.groups and not images.is_pinned:
+        return partition_groups(partition, images, generator)
+    shares: dict[str, Indices] = partition.split(images, generator)
     return shares
 
 
@@ -176,7 +207,9 @@ def _split(data: Data, name: str, images: Images, seed: int) -> Parts:
     if data.split == "permutation":
         return _in_order_of_names(permuted(len(images), seed), images)
     generator = np.random.default_rng(derive(seed, name, "split"))
-    return grouped(images.groups, generator) if images.groups else stratified(images.labels, generator)
+    if images.groups and images.is_pinned:
+        return grouped(images.groups, generator)
+    return stratified(images.labels, generator)
 
 
 def _in_order_of_names(parts: Parts, images: Images) -> Parts:

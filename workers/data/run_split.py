@@ -21,8 +21,8 @@ LARGEST = 2**30
 
 
 def as_in_0_3(images: Images) -> Images:
-    """The images as Quorate 0.3 split them: it ignored the original names of files from the hub."""
-    return replace(images, names=())
+    """The images as Quorate 0.3 split them: it ignored copies, and the original names of files from the hub."""
+    return replace(images, names=(), is_pinned=True)
 
 
 @dataclass(frozen=True)
@@ -34,20 +34,29 @@ class Splitter:
     site: str | None = None
 
     def decide(self, images: Images, earlier: Sequence[SplitRecord] = ()) -> tuple[SplitRecord, SplitChanges | None]:
-        """The record of a run that begins, and what has changed since the earlier runs, if there are any."""
+        """The record of a run that begins, and what has changed since the earlier runs, if there are any.
+
+        Copies stay in one part if the images come `with_copies`. Later tasks only need the record.
+        """
         images = with_contents(images)
         owners = self.owners(images, None)
         return next_record(images, owners, earlier) if earlier else (first_record(images, owners), None)
 
     def guess(self, images: Images) -> SplitRecord:
-        """Stands in for a missing record. It is right if that was a first run on exactly these images."""
-        return self.decide(as_in_0_3(images))[0].model_copy(update={"is_complete": False})
+        """Stands in for a missing record. It is right if that was a first run on exactly these images.
+
+        Copies that this run would have had to move are left in several parts, so the next run tests on none of them.
+        """
+        return self.decide(replace(images, names=(), copies=()))[0].model_copy(update={"is_complete": False})
 
     def owners(self, images: Images, record: SplitRecord | None) -> Owners:
         """The owners in a run with this record. Runs of Quorate 0.3 have none."""
         if record is None:
             return owners_of(images, self.data, seed=self.seed, site=self.site)
-        return as_recorded(self.owners(recorded_images(with_contents(images), record), None), record)
+        images = recorded_images(with_contents(images), record)
+        if images.groups and not record.keeps_groups:
+            images = replace(images, is_pinned=True)
+        return as_recorded(self.owners(images, None), record)
 
 
 @dataclass(frozen=True)

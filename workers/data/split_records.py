@@ -15,6 +15,7 @@ import numpy as np
 
 from quorate.schemas.errors import DataError
 from quorate.schemas.splits import KEY_LENGTH, SplitChanges, SplitRecord, Use
+from quorate.workers.data.disjoint_sets import DisjointSets
 from quorate.workers.data.image_contents import short_hash
 from quorate.workers.data.images import Images
 from quorate.workers.data.owners import Owner, Owners
@@ -29,15 +30,18 @@ LEARNED_FROM = ("train", "val")
 class _Image:
     """The keys of an image, and the use that it would have in a first run.
 
-    group: the content if it has none. is_given: the data decide the use, not chance. stratum: what is split 60/20/20.
+    group: the content if it has none. copy: shared with its copies. is_given: the data decide the use, not chance.
+    is_untested: it is held out, but a client learns from its unit. stratum: what is split 60/20/20.
     """
 
     content: str
     name: str
     group: str
+    copy: str
     use: Use
     is_given: bool = False
     is_held_out: bool = False
+    is_untested: bool = False
     stratum: tuple[str, int] = ("", 0)
 
 
@@ -56,19 +60,26 @@ class _Uses:
     def of_image(self, image: _Image) -> list[Use]:
         return self.of(image.content) or self.of(image.name)
 
-    def updated(self, images: Sequence[_Image], *, is_complete: bool) -> SplitRecord:
+    def updated(self, images: Sequence[_Image], *, is_complete: bool, keeps_groups: bool) -> SplitRecord:
         """A record with the uses of these images. It also keeps the images that are gone, because they may return."""
         now: dict[Use, set[str]] = {use: set() for use in USES}
         for image in images:
             now[image.use].update((image.content, image.name, image.group))
         present = set[str]().union(*now.values())
         keys = {use: "".join(sorted(now[use] | (self.keys[use] - present))) for use in USES}
-        return SplitRecord(keys=keys, is_complete=is_complete)
+        return SplitRecord(keys=keys, is_complete=is_complete, keeps_groups=keeps_groups)
 
 
 def first_record(images: Images, owners: Owners) -> SplitRecord:
     """The record of the split that these owners of the images have."""
-    return _Uses().updated(_all_images(images, owners), is_complete=True)
+    listed = _all_images(images, owners)
+    if any(image.is_untested for image in listed):
+        units = _units(listed)
+        trained = {units[image.content] for image in listed if image.use == "train"}
+        listed = [
+            replace(i, use="train" if units[i.content] in trained else "val") if i.is_untested else i for i in listed
+        ]
+    return _Uses().updated(listed, is_complete=True, keeps_groups=_keeps_groups(images))
 
 
 def next_record(images: Images, owners: Owners, earlier: Sequence[SplitRecord]) -> tuple[SplitRecord, SplitChanges]:
@@ -88,7 +99,7 @@ def next_record(images: Images, owners: Owners, earlier: Sequence[SplitRecord]) 
         not_tested=sum(decided.get(units[image.content]) in LEARNED_FROM for image in for_testing),
         is_complete=all(record.is_complete for record in earlier),
     )
-    return known.updated(final, is_complete=changes.is_complete), changes
+    return known.updated(final, is_complete=changes.is_complete, keeps_groups=_keeps_groups(images)), changes
 
 
 def recorded_images(images: Images, record: SplitRecord) -> Images:
@@ -110,6 +121,10 @@ def as_recorded(owners: Owners, record: SplitRecord) -> Owners:
         clients={name: _with_uses(owner, known, is_held_out=False) for name, owner in owners.clients.items()},
         held_out={name: _with_uses(owner, known, is_held_out=True) for name, owner in owners.held_out.items()},
     )
+
+
+def _keeps_groups(images: Images) -> bool:
+    return bool(images.groups) and not images.is_pinned
 
 
 def _with_uses(owner: Owner, known: _Uses, *, is_held_out: bool) -> Owner:
@@ -152,18 +167,9 @@ def _deal(stratum: Sequence[_Image], units: Mapping[str, str], decided: dict[str
 
 
 def _units(images: Sequence[_Image]) -> dict[str, str]:
-    """The unit of each content. Copies and the images of a group form a unit, which is never divided (union-find)."""
-    parent = {key: key for image in images for key in (image.content, image.group)}
-
-    def root(key: str) -> str:
-        while parent[key] != key:
-            parent[key] = parent[parent[key]]
-            key = parent[key]
-        return key
-
-    for image in images:
-        parent[root(image.content)] = root(image.group)
-    return {image.content: root(image.content) for image in images}
+    """The unit of each content. Copies and the images of a group form a unit, which is never divided."""
+    sets = DisjointSets((image.content, key) for image in images for key in (image.group, image.copy))
+    return {image.content: sets.root(image.content) for image in images}
 
 
 def _all_images(images: Images, owners: Owners) -> list[_Image]:
@@ -183,15 +189,16 @@ def _images_of(owner: Owner, *, is_held_out: bool) -> Iterator[_Image]:
             use="free" if is_held_out else uses.get(i, "free"),
             is_given=is_held_out or bool(images.parts),
             is_held_out=is_held_out,
-            stratum=(owner.name, 0 if images.groups else label),
+            is_untested=is_held_out and i not in uses,
+            stratum=(owner.name, 0 if images.groups and images.is_pinned else label),
         )
 
 
-def _keys(images: Images, index: int) -> tuple[str, str, str]:
-    """The keys of an image's content, name and group."""
-    content = images.contents[index]
-    group = short_hash(os.fsencode(f"group {images.groups[index]}")) if images.groups else content
-    return content, _name(images, index), group
+def _keys(images: Images, index: int) -> tuple[str, str, str, str]:
+    """The keys of an image's content, name, group and copies."""
+    content, group = images.contents[index], images.groups[index] if images.groups else ""
+    group = short_hash(os.fsencode(f"group {group}")) if group else content
+    return content, _name(images, index), group, images.copies[index] if images.copies else content
 
 
 def _name(images: Images, index: int) -> str:

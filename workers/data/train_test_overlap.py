@@ -1,35 +1,30 @@
-"""Finds images that are both trained and tested on: copies under another name, or with another owner."""
+"""Finds test images that a model learns from: through a copy, or through another image of their group."""
 
-from collections import defaultdict
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from pathlib import Path
 
-from quorate.schemas.base import digest
-from quorate.schemas.errors import DataError
-from quorate.workers.data.image_files import read
-from quorate.workers.data.images import Indices
+from quorate.workers.data.image_contents import with_contents
+from quorate.workers.data.images import Images
 from quorate.workers.data.owners import Owner
 
 
 def find_overlap(owners: Iterable[Owner]) -> Iterator[tuple[Path, Path]]:
-    """Each test image that is also trained on, with a training image of the same content. Raises DataError.
-
-    Only files of the same size are read.
-    """
-    owners = list(owners)
-    train = _by_size((owner, owner.parts.train) for owner in owners)
-    test = _by_size((owner, owner.parts.test) for owner in owners)
-    for size in sorted(train.keys() & test.keys()):
-        contents = {digest(read(path)): path for path in train[size]}
-        yield from ((path, contents[key]) for path in test[size] if (key := digest(read(path))) in contents)
+    """Each test image that has a copy among the training or validation images, with that copy."""
+    return _shared(owners, copy_keys)
 
 
-def _by_size(parts: Iterable[tuple[Owner, Indices]]) -> dict[int, list[Path]]:
-    paths = defaultdict(list)
-    for owner, part in parts:
-        for path in (owner.images.paths[i] for i in part.tolist()):
-            try:
-                paths[path.stat().st_size].append(path)
-            except OSError as e:
-                raise DataError(f"cannot read {path}: {e.strerror}") from None
-    return paths
+def find_shared_groups(owners: Iterable[Owner]) -> Iterator[tuple[Path, Path]]:
+    """Each test image whose group has training or validation images, with one of those."""
+    return _shared(owners, lambda images: images.groups)
+
+
+def copy_keys(images: Images) -> Sequence[str]:
+    """A key for each image that its copies share. For images without `copies`, only the same bytes count."""
+    return images.copies or with_contents(images).contents
+
+
+def _shared(owners: Iterable[Owner], keys_of: Callable[[Images], Sequence[str]]) -> Iterator[tuple[Path, Path]]:
+    keyed = [(owner, keys) for owner in owners if (keys := keys_of(owner.images))]
+    learned = {keys[i]: o.images.paths[i] for o, keys in keyed for i in (*o.parts.val, *o.parts.train) if keys[i]}
+    for owner, keys in keyed:
+        yield from ((owner.images.paths[i], learned[keys[i]]) for i in owner.parts.test if keys[i] in learned)

@@ -75,14 +75,16 @@ def complete_split(images: Images, names: Mapping[str, Part]) -> Images:
     """Images that come with a split, with missing parts added and a note of that. names: of its folders or tables.
 
     Without test images, those for validation are tested on. Without validation images, every fifth training image of a
-    class becomes one. No image that is tested on is ever trained on.
+    class becomes one; `group_split` later keeps groups and copies together. No image that is tested on is trained on.
     """
     parts, added = images.parts, ""
     if "test" not in parts and "val" in parts:
         parts = tuple("test" if part == "val" else part for part in parts)
         added = "; the validation images are tested on, because there are no test images"
     if "val" not in parts and "val" in (parts := _with_val(images, parts)):
-        added += "; every fifth training image of each class is for validation"
+        images = replace(images, is_val_added=True)
+        which = "about a fifth of the training images" if images.groups else "every fifth training image"
+        added += f"; {which} of each class is for validation"
     *others, last = sorted(names, key=lambda name: (PARTS.index(names[name]), name))
     kept = f"{', '.join(others)} and {last} are" if others else f"{last} is"
     return replace(images, parts=parts, notes=(*images.notes, f"{kept} kept as the split{added}"))

@@ -42,7 +42,7 @@ class Icons:
         )
         drawings = [(path.parent.name, *path.name.split("_")[:2]) for path in images.paths]
         groups = tuple(f"{team} {thing} {number}" for thing, team, number in drawings)
-        return replace(images, groups=groups, clients=images.clients if self.params.by_team else ())
+        return replace(images, groups=groups, clients=images.clients if self.params.by_team else (), is_pinned=True)
 
 
 def unpack(folder: Path) -> list[Path]:

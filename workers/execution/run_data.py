@@ -10,10 +10,12 @@ from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Setting
 from quorate.schemas.splits import EarlierRun, SplitChanges, SplitRecord
 from quorate.workers.data.image_contents import ImageTracker, with_contents
+from quorate.workers.data.image_copies import with_copies
 from quorate.workers.data.image_list_cache import FileId, ImageListCache
 from quorate.workers.data.images import Images
 from quorate.workers.data.owners import Owners, read_images
 from quorate.workers.data.run_split import SiteRecords, Splitter, as_in_0_3
+from quorate.workers.data.train_test_overlap import find_overlap, find_shared_groups
 from quorate.workers.execution.site import Site
 
 log = structlog.get_logger()
@@ -40,23 +42,20 @@ class RunData:
         return self._lists.file_id(self.key)
 
     def begin(self) -> tuple[SplitRecord | None, SplitChanges | None]:
-        """List and split the images. Returns the record unless a site keeps it, and what changed since `start_from`."""
+        """List and split the images. Returns the record unless a site keeps it, and what to say about the split."""
         start = self._setting.earlier
         earlier = [self._record_of(start)] if start else []
-        images = self._listed(refresh=True)
+        images = with_copies(self._listed(refresh=True), self._cache)
         record, changes = self._splitter.decide(images, earlier)
+        if self._records:
+            record = self._keep(self._records, record, images, earlier)
+        has_units = not images.is_pinned and (images.groups or len(set(images.copies)) < len(images))
+        found = _with_leaks(changes, self._splitter.owners(images, record)) if has_units else changes
         if self._records is None:
-            return record, changes
-        namesake = self._records.read(self._run)
-        if namesake and namesake != record:  # a site knows runs only by name, so one record must hold for both
-            record, _ = self._splitter.decide(images, [*earlier, namesake])
-        try:
-            self._records.write(self._run, record)
-        except OSError as e:
-            if start or namesake:
-                hint = "let the worker write to the folder `private` of site.yaml"
-                raise ConfigError(f"cannot record the split: {e.strerror}", hint=hint) from None
-            log.warning("cannot record the split, so later runs cannot keep it", error=str(e))
+            return record, found
+        if found and found != changes:  # these numbers stay at the site
+            counts = found.model_dump(include={"copied", "grouped", "not_tested"})
+            log.warning("test images have copies or groups in training; `quorate check` says more", **counts)
         return None, changes
 
     def owners(self) -> tuple[Owners, ImageTracker]:
@@ -69,6 +68,24 @@ class RunData:
         owners = self._splitter.owners(images, record)
         owners.check_objective(self._setting.experiment.objective)
         return owners, ImageTracker(images, self._read)
+
+    def _keep(
+        self, records: SiteRecords, record: SplitRecord, images: Images, earlier: list[SplitRecord]
+    ) -> SplitRecord:
+        """Write the record at a site, and return it. A site knows runs only by name, so it holds for namesakes too."""
+        namesake = records.read(self._run)
+        if namesake and namesake != record:
+            pinned, _ = self._splitter.decide(replace(images, copies=(), is_pinned=True), earlier)
+            is_resumed = namesake == pinned  # the run began before copies and groups were kept together
+            record = namesake if is_resumed else self._splitter.decide(images, [*earlier, namesake])[0]
+        try:
+            records.write(self._run, record)
+        except OSError as e:
+            if earlier or namesake:
+                hint = "let the worker write to the folder `private` of site.yaml"
+                raise ConfigError(f"cannot record the split: {e.strerror}", hint=hint) from None
+            log.warning("cannot record the split, so later runs cannot keep it", error=str(e))
+        return record
 
     def _record_of(self, earlier: EarlierRun) -> SplitRecord:
         if record := self._records.read(earlier.run) if self._records else earlier.split:
@@ -87,3 +104,13 @@ class RunData:
 
     def _key(self, run: str, seed: int) -> str:
         return digest(canonical([run, self._splitter.site, seed, self._splitter.data.model_dump(mode="json")]))
+
+
+def _with_leaks(changes: SplitChanges | None, owners: Owners) -> SplitChanges | None:
+    """The changes with what copies and groups mean for the test; still None in a first run that has nothing to say."""
+    everyone = (owners.clients | owners.held_out).values()
+    counts = {"copied": len(list(find_overlap(everyone))), "grouped": len(list(find_shared_groups(everyone)))}
+    if changes:
+        return changes.model_copy(update=counts)
+    counts["not_tested"] = sum(len(owner.images) - len(owner.parts.test) for owner in owners.held_out.values())
+    return SplitChanges(new=0, is_complete=True, **counts) if any(counts.values()) else None

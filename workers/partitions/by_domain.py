@@ -11,6 +11,9 @@ from quorate.workers.data.images import Images, Indices
 class ByDomain:
     """Split each domain into `clients_per_domain` clients of nearly the same class mix: `<domain>-0` and so on."""
 
+    keeps_domains = True
+    """The images of a group stay in their domains."""
+
     class Params(Frozen):
         """clients_per_domain: how many clients share one domain."""
 

@@ -1,0 +1,24 @@
+"""Joins keys into sets (union-find)."""
+
+from collections.abc import Iterable
+
+
+class DisjointSets:
+    """Sets of keys. A key is alone until it is joined with another."""
+
+    def __init__(self, pairs: Iterable[tuple[str, str]] = ()) -> None:
+        self._parent: dict[str, str] = {}
+        for one, other in pairs:
+            self.join(one, other)
+
+    def join(self, one: str, other: str) -> None:
+        """Make one set of the sets of two keys."""
+        first, second = sorted((self.root(one), self.root(other)))
+        self._parent[second] = first
+
+    def root(self, key: str) -> str:
+        """The smallest key in the set of a key."""
+        while (parent := self._parent.get(key, key)) != key:
+            self._parent[key] = self._parent.get(parent, parent)
+            key = parent
+        return key
