@@ -23,6 +23,10 @@ TOP = 50
 """Rows in which to look for the header: there may be titles and remarks above it."""
 
 SEPARATORS = (",", ";", "\t")
+WITH_SPACES = (*SEPARATORS, " ")
+"""The separators of a list without a header, which often has lines of `path label`."""
+
+_FILE_NAME = re.compile(r".*\.[a-zA-Z][a-zA-Z0-9]{2,4}")
 
 Row = tuple[int, list[str]]
 """The number of a row, as a spreadsheet counts, and its cells without surrounding blanks."""
@@ -53,7 +57,7 @@ class Table:
         try:
             for number, cells in enumerate(reader, start=1):
                 line = reader.line_num
-                row = [cell.strip() for cell in cells]
+                row = _words(cells) if self.separator == " " else [cell.strip() for cell in cells]
                 if number >= first and any(row) and (number, row[0].lower()) != (1, "sep="):  # for Excel only
                     yield number, row
         except csv.Error as e:
@@ -71,7 +75,16 @@ class Table:
             yield line
 
 
-def open_table(file: Path, fit: Fit, encoding: str | None = None, enough: int = 1) -> Table:
+def _words(cells: list[str]) -> list[str]:
+    """The cells of a row that spaces separate. The path at its beginning may contain spaces up to its extension."""
+    words = [word for cell in cells if (word := cell.strip())]
+    end = next((i + 1 for i, word in enumerate(words) if _FILE_NAME.fullmatch(word)), 1)
+    return [" ".join(words[:end]), *words[end:]]
+
+
+def open_table(
+    file: Path, fit: Fit, encoding: str | None = None, enough: int = 1, separators: Sequence[str] = SEPARATORS
+) -> Table:
     """The table in a file, with the separator, or the sheet, that has the row that fits best. Raises DataError.
 
     encoding: for a text without a byte-order mark; None is UTF-8. enough: the lowest score of a sheet that counts
@@ -90,7 +103,7 @@ def open_table(file: Path, fit: Fit, encoding: str | None = None, enough: int = 
     )
     if b"\0" in data and b"\0" not in "a".encode(text.encoding):
         raise _not_text(text)
-    return max((_best_header(replace(text, separator=s), fit) for s in SEPARATORS), key=lambda pair: pair[0])[1]
+    return max((_best_header(replace(text, separator=s), fit) for s in separators), key=lambda pair: pair[0])[1]
 
 
 def _sheet(file: Path, fit: Fit, enough: int) -> Table:

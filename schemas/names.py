@@ -51,6 +51,15 @@ def alike(names: Iterable[str]) -> tuple[str, str] | None:
     return None
 
 
+def separator_variants(names: Iterable[str]) -> list[list[str]]:
+    """The sets of names that differ only in case and in what separates their words: `oak tree`, `Oak_Tree`."""
+    found: dict[str, list[str]] = {}
+    for name in sorted(set(names)):
+        spaced = re.sub(r"(?<=[^\W_])[ _-]+(?=[^\W_])", " ", reading(name))
+        found.setdefault(re.sub(r"(?<!\d) | (?!\d)", "", spaced), []).append(name)  # `1 2` is not `12`
+    return [variants for variants in found.values() if len(variants) > 1]
+
+
 def matching_name(name: str, known: Collection[str]) -> str | None:
     """The known name that is equal, or else the first one that reads the same."""
     if name in known:

@@ -10,6 +10,7 @@ from PIL import Image
 
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.messages import ALL
+from quorate.schemas.names import separator_variants
 from quorate.workers.method import Method
 from quorate.workers.models._base import Backbone
 from quorate.workers.setting import Setting
@@ -67,10 +68,16 @@ def check_classes(setting: Setting, method: Method, backbone: Backbone) -> Class
 
 
 def name_warnings(classes: Sequence[str]) -> list[str]:
-    """A warning if some class names mean nothing to any backbone; else nothing."""
+    """Warnings about class names that mean nothing to any backbone, or that are spelled in two ways."""
+    warnings = [
+        f"{join_quoted(names)} count as different classes: if they are one, give them one name with `classes` in the "
+        "params of the data"
+        for names in separator_variants(classes)
+    ]
     if names := names_without_words(classes):
-        return [f"CLIP cannot know what the classes {join_quoted(names)} mean, because they are not words: {USE_WORDS}"]
-    return []
+        meaningless = f"CLIP cannot know what the classes {join_quoted(names)} mean, because they are not words"
+        warnings.append(f"{meaningless}: {USE_WORDS}")
+    return warnings
 
 
 def names_without_words(classes: Sequence[str]) -> list[str]:

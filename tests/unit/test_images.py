@@ -59,7 +59,7 @@ def test_hidden_files_and_loose_texts_are_skipped(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("make", "word"),
     [
-        ("a/cat/notes.txt", "cannot read .*notes.txt: not an image"),
+        ("a/cat/scan.raw", "cannot read .*scan.raw: not an image"),
         ("a/cat/deep/1.png", "cannot read .*deep: it is a folder"),
         ("a/1.png", "a/1.png is not in a class folder"),
         ("1.png", "1.png is not in a class folder"),
@@ -68,7 +68,7 @@ def test_hidden_files_and_loose_texts_are_skipped(tmp_path: Path) -> None:
 def test_a_file_that_does_not_belong_is_named(tmp_path: Path, make: str, word: str) -> None:
     _save(tmp_path / "a/cat/1.jpg")
     path = tmp_path / make
-    if path.suffix == ".txt":
+    if path.suffix == ".raw":
         path.write_text("x")
     else:
         _save(path)

@@ -1,6 +1,6 @@
-"""Images in folders: `<root>/<domain>/<class>/<file>`, with or without domains, and with or without a split.
+"""Images in folders: in any layout, or else in `<root>/<domain>/<class>/<file>`, with or without domains and a split.
 
-Names decide which folders are domains, parts of a split and classes. Files are opened only to see that they are images.
+Without a layout, names decide which folders are domains, parts of a split and classes.
 """
 
 import os
@@ -20,17 +20,16 @@ from quorate.schemas.errors import DataError
 from quorate.schemas.names import matching_name, normalise_name
 from quorate.schemas.validation_errors import shorten, suggestion
 from quorate.workers.data.decoding import SUFFIXES, SYSTEM_FILES
+from quorate.workers.data.file_tree import SIDE_FILES, left_out
+from quorate.workers.data.image_files import is_image
 from quorate.workers.data.images import NO_DOMAIN, Images, ListedImage, OnUnreadable, Part, build_images, check_files
-from quorate.workers.data.train_test_split import complete_split
+from quorate.workers.data.layouts import Listing, list_layout, with_split, with_split_lists
+from quorate.workers.data.other_sources import refuse_other_source
+from quorate.workers.data.part_names import part_named as part_named  # noqa: PLC0414  plugins import it from here
+from quorate.workers.data.path_patterns import Exclusions
+from quorate.workers.data.patients import with_patients
 
-LAYOUT = "use <root>/<domain>/<class>/<file>"
-
-_PART_NAMES: Mapping[Part, str] = {"train": "train(ing)?", "val": "val|valid|validation|dev", "test": "test(ing)?"}
-_PART_ENDING = r"([ _-]?(set|data|images))?([ _-]?\d{4})?"
-"""What may follow such a name: `test_set`, `train2017`."""
-
-_NOTES = re.compile(r".*\.(txt|md|rst|pdf|html?|xml|jsonl?|[ct]sv|xlsx|ya?ml|mat|log|safetensors)", re.IGNORECASE)
-"""Files that describe images, and the results of runs that were started beside them."""
+LAYOUT = "use <root>/<domain>/<class>/<file>, or describe the folders in data.params.layout; `quorate init` finds it"
 
 _LABEL: TypeAdapter[str] = TypeAdapter(Label)
 
@@ -48,6 +47,10 @@ def read_folders(
     classes: Mapping[str, str],
     expected: Expected | None,
     on_unreadable: OnUnreadable = "fail",
+    *,
+    layout: Sequence[str] = (),
+    exclude: Sequence[str] = (),
+    split_lists: str | None = None,
 ) -> Images:
     """The images in the class folders under a root, sorted by domain, class and file name (ImageFolder's order).
 
@@ -55,27 +58,36 @@ def read_folders(
     domain, unless the folders are called train, val and test. Those are kept as the split, above or below the domains.
     classes: names of classes whose folders are called otherwise. on_unreadable: `fail` reads the beginning of each
     file, so a damaged rest shows when the image is used; `skip` decodes each file, and leaves it out if that fails.
+    layout, exclude, split_lists: path patterns for the images, for what to leave out, and for lists with the split.
     Raises DataError: before any file is read for missing domains, for images at the wrong level and for what is not as
     expected; then for a file that is not an image, unless it is skipped.
     """
-    scan = FolderScan()
-    folders = scan.find(root) if places is None else scan.find_in_domains(_domain_folders(root, places, expected))
-    listed = _renamed(scan.list_images(folders), classes)
+    listing = list_layout(root, layout, exclude) if layout else list_class_folders(root, places, expected, exclude)
+    if split_lists:
+        listing = with_split_lists(listing, root, split_lists)
+    listed = _renamed(listing.images, classes)
     _refuse_split_as_classes(listed)
+    if expected is not None:
+        _refuse_unexpected(root, listed, expected)
+    images = build_images(*check_files(listed, root, on_unreadable))
+    images = with_patients(replace(images, ignored=listing.ignored, notes=listing.notes, splits=listing.splits))
+    return with_split(images, listing.parts)
+
+
+def list_class_folders(
+    root: Path, places: Mapping[str, Sequence[str]] | None, expected: Expected | None, exclude: Sequence[str]
+) -> Listing:
+    """The images of `read_folders` without a layout. Opens no image. Raises DataError."""
+    refuse_other_source(root)
+    scan = FolderScan(root, exclude)
+    folders = scan.find(root) if places is None else scan.find_in_domains(_domain_folders(root, places, expected))
+    listed = scan.list_images(folders)
     if empty := sorted({folder.domain for folder in folders if places} - {image.domain for image in listed}):
         raise DataError(f"{root}: the folder of domain {empty[0]} contains no images", hint=LAYOUT)
     if not listed:
         raise DataError(f"{root} contains no images", hint=LAYOUT)
-    if expected is not None:
-        _refuse_unexpected(root, listed, expected)
-    images = build_images(*check_files(listed, root, on_unreadable))
-    images = replace(images, ignored=len(scan.ignored), splits=tuple(map(normalise_name, scan.ambiguous)))
-    return complete_split(images, scan.parts) if scan.parts else images
-
-
-def part_named(name: str) -> Part | None:
-    """The part of a split that a folder name means: `Valid` is val, `test_set` is test."""
-    return next((p for p, words in _PART_NAMES.items() if re.fullmatch(f"({words}){_PART_ENDING}", name.lower())), None)
+    notes = tuple(left_out(sorted(scan.excluded), "excluded"))
+    return Listing(listed, scan.parts, notes, len(scan.ignored), tuple(map(normalise_name, scan.ambiguous)))
 
 
 class ClassFolders(NamedTuple):
@@ -89,11 +101,14 @@ class ClassFolders(NamedTuple):
 class FolderScan:
     """Finds domains, the split and classes among the folders of one data set.
 
-    ignored: what operating systems left behind, and folders of notes. parts: folder names that are the split.
+    ignored: what operating systems left behind, and side files. excluded: what the patterns leave out below the root.
+    parts: folder names that are the split.
     ambiguous: domains named like a part of a split, whether they are one or not.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, root: Path = Path(), exclude: Sequence[str] = ()) -> None:
+        self._root, self._exclusions = root, Exclusions(exclude) if exclude else None
+        self.excluded: set[str] = set()
         self.ignored: set[Path] = set()
         self.parts: dict[str, Part] = {}
         self.ambiguous: tuple[str, ...] = ()
@@ -182,7 +197,7 @@ class FolderScan:
     def _is_notes(self, folder: Path, levels: int = 3) -> bool:
         """Whether a folder and those below it contain only files that describe images, or nothing."""
         entries = self._entries(folder)
-        others = (entry for entry in entries if not _NOTES.fullmatch(entry.name))
+        others = (entry for entry in entries if not SIDE_FILES.fullmatch(entry.name))
         if not all(levels and _is_folder(entry) and self._is_notes(entry, levels - 1) for entry in others):
             return False
         self.ignored |= {folder} if entries else set()
@@ -191,13 +206,15 @@ class FolderScan:
     def _files(self, folder: Path) -> list[Path]:
         """The files in a class folder. Raises DataError for a folder among them."""
         files = self._entries(folder)
-        if all(_NOTES.fullmatch(file.name) for file in files):
+        if all(SIDE_FILES.fullmatch(file.name) for file in files):
             self.ignored |= {folder} if files else set()
             return []
         for file in files:
             if file.suffix.lower() not in SUFFIXES and _is_folder(file):
                 raise DataError(f"cannot read {file}: it is a folder", hint=LAYOUT)
-        return files
+        side_files = {file for file in files if SIDE_FILES.fullmatch(file.name) and not is_image(file)}
+        self.ignored |= side_files
+        return [file for file in files if file not in side_files]
 
     def _entries(self, folder: Path) -> list[Path]:
         """What is in a folder, sorted, without files that operating systems leave there. Raises DataError."""
@@ -209,7 +226,15 @@ class FolderScan:
             raise DataError(f"cannot read folder {str(folder)!r}: {e}") from None
         system = {name for name in names if SYSTEM_FILES.fullmatch(name)}
         self.ignored |= {folder / name for name in system}
-        return [folder / name for name in names if name not in system]
+        return [path for name in names if name not in system and not self._is_excluded(path := folder / name)]
+
+    def _is_excluded(self, path: Path) -> bool:
+        if self._exclusions is None:
+            return False
+        relative = Path(os.path.relpath(path, self._root)).as_posix()
+        if relative in self._exclusions:
+            self.excluded.add(relative)
+        return relative in self.excluded
 
 
 def _parts(folders: Sequence[Path]) -> dict[Path, Part]:

@@ -1,4 +1,4 @@
-"""Images that a table lists: their files and classes, and if there are columns for them domains, clients and a split.
+"""Images that a table lists: their files and classes, and perhaps their domains, clients, groups and a split.
 
 Each error is a DataError that names the row as a spreadsheet numbers it. `infra.tables` reads the table.
 """
@@ -6,34 +6,40 @@ Each error is a DataError that names the row as a spreadsheet numbers it. `infra
 import gc
 import os
 import re
-import unicodedata
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass, replace
-from difflib import get_close_matches
+from dataclasses import replace
 from itertools import islice
 from pathlib import Path
-from typing import Any, Literal, get_args
+from typing import Any, get_args
 
 from pydantic import TypeAdapter, ValidationError
 
-from quorate.infra.tables import Table, open_table
 from quorate.schemas.base import Label, Shown
 from quorate.schemas.collected_errors import ErrorCollector
 from quorate.schemas.errors import DataError
 from quorate.schemas.names import matching_name
-from quorate.schemas.objective import Objective
 from quorate.schemas.validation_errors import shorten, suggestion
-from quorate.workers.data.decoding import SUFFIXES
-from quorate.workers.data.image_folders import part_named
+from quorate.workers.data.file_tree import left_out, list_files
+from quorate.workers.data.image_index import ImageIndex
 from quorate.workers.data.image_texts import build_with_texts, parse_caption, parse_flag, parse_list, split_labels
 from quorate.workers.data.images import NO_DOMAIN, Images, ListedImage, OnUnreadable, Part, build_images, check_files
+from quorate.workers.data.layouts import match_layout, matching_files, split_names, with_split
+from quorate.workers.data.part_names import part_named
+from quorate.workers.data.path_patterns import with_fields
+from quorate.workers.data.patients import with_patients
+from quorate.workers.data.table_columns import (
+    COLUMNS,
+    REQUIRED,
+    TARGETS,
+    Column,
+    ImageTable,
+    is_group_name,
+    open_image_table,
+)
+from quorate.workers.data.table_paths import TableFiles, TablePaths
 
-Column = Literal["path", "label", "domain", "client", "split", "labels", "caption"]
-COLUMNS: tuple[Column, ...] = get_args(Column)
-REQUIRED = COLUMNS[:2]
-TARGETS: dict[Column, Objective] = {"label": "single_label", "labels": "multi_label", "caption": "captions"}
-"""The columns that say what an image shows. One is read: that which the user names, else the first that exists."""
+__all__ = ["COLUMNS", "REQUIRED", "TARGETS", "Column", "ImageTable", "TablePaths", "open_image_table", "read_table"]
 
 MISSING = {"nan", "NaN", "<NA>", "#N/A", "#REF!", "#VALUE!", "#NAME?", "#DIV/0!", "#NUM!", "#NULL!"}
 """What programs write for a missing value."""
@@ -48,6 +54,7 @@ _TYPES: dict[str, tuple[TypeAdapter[Any], str]] = {
     "label": (TypeAdapter(Label), "the name of a class"),
     "domain": (TypeAdapter(Label), "the name of a domain"),
     "client": (TypeAdapter(Label), "the name of a client"),
+    "group": (TypeAdapter(Label), "the name of a group"),
     "split": (TypeAdapter(Part), f"one of {', '.join(get_args(Part))}"),
 }
 
@@ -61,30 +68,82 @@ def read_table(
     *,
     separator: str | None = None,
     label_columns: Sequence[str] = (),
+    one_hot: bool = False,
+    header: bool = True,
+    index: ImageIndex | None = None,
 ) -> Images:
-    """The images of a table, sorted by domain, class and path.
+    """The images of a table, or of all that match a path with fields, sorted by domain, class and path.
 
-    A row names the columns; relative paths start at the file's folder. on_unreadable: as in `read_folder`. columns: the
-    table's own names for columns, or null for one that it does not have. encoding: of a text without a byte-order mark;
-    null is UTF-8. classes: names for labels. separator: between several labels in a cell. label_columns: those with 0
-    or 1 for a class each. Raises DataError, also for a file with one label that is listed twice.
+    The data set `csv` explains the parameters. index: the images to find by name; without it, relative paths start at
+    the table's folder. Raises DataError, also for a file with one label that is listed twice.
     """
-    table = open_image_table(file, columns or {}, encoding, label_columns)
-    rows = _rows(table, separator)
+    files = matching_files(file)
+    tables = [open_image_table(path, columns or {}, encoding, label_columns, header=header) for path in files]
+    _refuse_unlike(tables)
+    finders = [TableFiles(path, fields, index) for path, fields in files.items()]
+    rows = _rows(list(zip(tables, finders, strict=True)), separator, one_hot=one_hot)
+    listed = _listed(rows, file, classes or {}, on_unreadable)
+    if not tables[-1].text.ended:
+        _refuse_truncated(listed, tables[-1])
+    if tables[0].objective == "single_label" or one_hot:
+        readable, skipped = check_files(listed, file, on_unreadable)
+        images = build_images(sorted(readable, key=_order), sorted(skipped))
+    else:
+        images = build_with_texts(listed, tables[0].objective, file, on_unreadable)
+    images = _with_notes(with_patients(images), tables, index)
+    if "split" in tables[0].places:
+        return images
+    names = split_names(list(files.values())) or split_names(list(index.images.values()) if index else [])
+    return with_split(images, {name: part for name, part in names.items() if part in images.parts})
+
+
+def index_images(root: Path, layout: Sequence[str] = (), exclude: Sequence[str] = ()) -> ImageIndex:
+    """The images under a root that match a layout, or all. Raises DataError."""
+    return ImageIndex(root, match_layout(list_files(root, exclude), layout))
+
+
+def _refuse_unlike(tables: Sequence[ImageTable]) -> None:
+    for table in tables[1:]:
+        if differing := sorted(table.places.keys() ^ tables[0].places.keys()):
+            message = f"only one of {tables[0].text.file} and {table.text.file} has a column {differing[0]!r}"
+            raise DataError(message, hint=f"add it, or set `columns: {{{differing[0]}: null}}`")
+
+
+def _listed(
+    rows: Iterator[ListedImage], file: Path, classes: Mapping[str, str], on_unreadable: OnUnreadable
+) -> list[ListedImage]:
+    """All rows, with the given names for labels. Raises DataError."""
     first = list(islice(rows, CHECKED_FIRST))
     if first and on_unreadable == "fail":
+        _refuse_without_files(first)
         check_files(first, file, on_unreadable)  # report paths that are all wrong before a million rows are parsed
     with _without_garbage_collection():
-        listed = _renamed([*first, *rows], classes or {}, file)
+        listed = _renamed([*first, *rows], classes, file)
     if not listed:
         raise DataError(f"{file} lists no images", hint=f"add a row for each, below the header {','.join(REQUIRED)}")
-    if not table.text.ended:
-        _refuse_truncated(listed, table)
-    notes = (f"ignored columns of {file}: {', '.join(table.ignored)}",) if table.ignored else ()
-    if table.objective != "single_label":
-        return replace(build_with_texts(listed, table.objective, file, on_unreadable), notes=notes)
-    readable, skipped = check_files(listed, file, on_unreadable)
-    return replace(build_images(sorted(readable, key=_order), sorted(skipped)), notes=notes)
+    return listed
+
+
+def _refuse_without_files(listed: Sequence[ListedImage]) -> None:
+    """Refuse rows of which none names a file, because they are probably ids or paths from another machine."""
+    if len(listed) > 1 and not any(os.path.lexists(image.path) for image in listed):
+        message = f"{listed[0].at}there is no {listed[0].path}, and the next rows name no files either"
+        raise DataError(message, hint="set data.params.root to the folder with the images: they are then found by name")
+
+
+def _with_notes(images: Images, tables: Sequence[ImageTable], index: ImageIndex | None) -> Images:
+    """The images with sentences on the columns and files that are not used."""
+    notes = [f"ignored columns of {table.text.file}: {', '.join(table.ignored)}" for table in tables if table.ignored]
+    if index:
+        listed = {*images.paths, *images.skipped}
+        notes += left_out([path for path in index.images if index.root / path not in listed], "not in the table")
+    warnings = [
+        f"the column {name!r} seems to name a patient, part or video, whose images may now be both trained and tested "
+        f"on (keep them together with `columns: {{group: {name}}}`)"
+        for name in tables[0].ignored
+        if is_group_name(name) and not images.groups
+    ]
+    return replace(images, notes=(*notes, *images.notes), warnings=(*images.warnings, *warnings[:1]))
 
 
 @contextmanager
@@ -99,96 +158,34 @@ def _without_garbage_collection() -> Iterator[None]:
             gc.enable()
 
 
-@dataclass(frozen=True)
-class ImageTable:
-    """A table whose columns are known. places: the index of each of our columns. ignored: names of the others.
-
-    flags: the index of the column of each class, if there are such columns.
-    """
-
-    text: Table
-    places: Mapping[Column, int]
-    ignored: tuple[str, ...]
-    width: int
-    flags: Mapping[str, int]
-    objective: Objective
-
-
-def open_image_table(
-    file: Path, columns: Mapping[Column, str | None], encoding: str | None = None, label_columns: Sequence[str] = ()
-) -> ImageTable:
-    """The table in a file, with its columns found in the header. Raises DataError."""
-    names = {column: _plain(name) for column in COLUMNS if (name := columns.get(column, column)) is not None}
-    targets = {column: names.pop(column) for column in TARGETS if column in names}
-    targets = {column: name for column, name in targets.items() if column in columns} or targets
-    wanted, one_of = set(names.values()), set(map(_plain, label_columns) if label_columns else targets.values())
-
-    def fit(cells: Sequence[str]) -> int:
-        found = set(map(_plain, cells))
-        return len(wanted & found) + bool(one_of & found)
-
-    table = open_table(file, fit, encoding, len(REQUIRED))
-    header = next((cells for _, cells in table.rows(table.top)), [])
-    plain, at = [_plain(cell) for cell in header], f"{file}: row {table.top}: "
-    target: Column = max(targets, key=lambda column: targets[column] in plain, default="label")
-    names |= {} if label_columns else {target: targets.get(target, target)}
-    names = {column: names[column] for column in COLUMNS if column in names}
-    if twice := next((name for name in (*names.values(), *map(_plain, label_columns)) if plain.count(name) > 1), None):
-        raise DataError(f"{at}column {twice!r} is there twice")
-    if missing := next((name for name in label_columns if _plain(name) not in plain), None):
-        raise DataError(f"{at}no column {missing!r}", hint=suggestion(missing, header))
-    places = {column: plain.index(name) for column, name in names.items() if name in plain}
-    flags = {name: plain.index(_plain(name)) for name in label_columns}
-    used = {*places.values(), *flags.values()}
-    ignored = tuple(cell for i, cell in enumerate(header) if cell and i not in used)
-    for column, name in names.items():
-        if column not in places:
-            _refuse_missing_column(column, name, ignored, at)
-    return ImageTable(table, places, ignored, len(header), flags, "multi_label" if flags else TARGETS[target])
-
-
-def _refuse_missing_column(column: Column, name: str, others: Sequence[str], at: str) -> None:
-    """Refuse a header without a required column, or with a misspelt one. Raises DataError."""
-    plain = {_plain(other): other for other in others}
-    is_required = column in (*REQUIRED, *TARGETS)
-    near = get_close_matches(name, plain, n=1, cutoff=0.6 if is_required else 0.82)
-    if near:
-        other = shorten(plain[near[0]])
-        hint = f"did you mean {other!r}? Then rename it, or set `columns: {{{column}: {other}}}`"
-        hint += "" if is_required else f", or `{column}: null` if it is something else"
-        raise DataError(f"{at}no column {name!r}", hint=hint)
-    if is_required:
-        hint = "add a row above the images that names the columns"
-        if others and not any(
-            suffix in other.lower() for other in others for suffix in SUFFIXES
-        ):  # else it is an image
-            example = f"`columns: {{{column}: {shorten(others[0], 20)}}}`"
-            hint = f"say which of these it is, e.g. {example}: {shorten(', '.join(others), 200)}"
-        raise DataError(f"{at}no column {name!r}", hint=hint)
-
-
-def _rows(table: ImageTable, separator: str | None) -> Iterator[ListedImage]:
-    """The rows below the header. Raises DataError for all rows that are wrong.
+def _rows(
+    tables: Sequence[tuple[ImageTable, TableFiles]], separator: str | None, *, one_hot: bool
+) -> Iterator[ListedImage]:
+    """The rows below the headers. Raises DataError for all rows that are wrong.
 
     A file may be listed only once, or it could be both trained on and tested on. With several labels or
     captions its rows are joined later, and a row gives an image for each of its texts.
     """
-    paths, seen, problems = TablePaths(table.text.file.parent), set[str](), ErrorCollector()
-    known: dict[Column, dict[str, Any]] = {column: {} for column in table.places}
-    for number, cells in table.text.rows(table.text.top + 1):
-        at = f"{table.text.file}: row {number}: "
-        try:
-            image = _image(cells, table, known, paths, at)
-            _refuse_swallowed_rows(cells, table, paths, at)
-            texts = None if table.objective == "single_label" else _texts(cells, table, separator, at)
-            if texts is None and str(image.path) in seen:
-                raise DataError(f"{at}{image.path} is listed twice")
-        except DataError:
-            with problems.collecting():
-                raise
-            continue
-        seen.add(str(image.path))
-        yield from [image] if texts is None else (image._replace(label=text) for text in texts or [""])
+    seen, problems = set[str](), ErrorCollector()
+    for table, files in tables:
+        known: dict[Column, dict[str, Any]] = {column: {} for column in table.places}
+        for number, cells in table.text.rows(table.text.top + table.has_header):
+            at = f"{table.text.file}: row {number}: "
+            try:
+                image = _image(cells, table, known, files, at)
+                _refuse_swallowed_rows(cells, table, files.paths, at)
+                texts = None if table.objective == "single_label" else _texts(cells, table, separator, at)
+                if texts is not None and one_hot and len(texts) != 1:
+                    hint = "with one_hot, each row needs exactly one"
+                    raise DataError(f"{at}{len(texts)} of the label_columns have a 1", hint=hint)
+                if (texts is None or one_hot) and str(image.path) in seen:
+                    raise DataError(f"{at}{image.path} is listed twice")
+            except DataError:
+                with problems.collecting():
+                    raise
+                continue
+            seen.add(str(image.path))
+            yield from [image] if texts is None else (image._replace(label=text) for text in texts or [""])
     problems.raise_errors()
 
 
@@ -204,7 +201,7 @@ def _texts(cells: Sequence[str], table: ImageTable, separator: str | None, at: s
 
 
 def _image(
-    cells: list[str], table: ImageTable, known: Mapping[Column, dict[str, Any]], paths: "TablePaths", at: str
+    cells: list[str], table: ImageTable, known: Mapping[Column, dict[str, Any]], files: TableFiles, at: str
 ) -> ListedImage:
     """The image in one row. known: checked cells of each column, because all but paths occur many times."""
     if len(cells) != table.width and (any(cells[table.width :]) or len(cells) <= max(table.places.values())):
@@ -214,14 +211,15 @@ def _image(
     for column, i in table.places.items():
         text = cells[i]
         if column == "path":
-            values[column] = paths.find(parse_cell(column, text, at))
+            path, fields = files.find(parse_cell(column, text, at), at)
         elif column not in ("labels", "caption"):
             values[column] = known[column].get(text) or known[column].setdefault(text, parse_cell(column, text, at))
-    domain = values.get("domain", NO_DOMAIN)
-    return ListedImage(domain, values.get("label", ""), values["path"], values.get("client"), values.get("split"), at)
+    domain, label, group = values.get("domain", NO_DOMAIN), values.get("label", ""), values.get("group", "")
+    image = ListedImage(domain, label, path, values.get("client"), values.get("split"), at, group=group)
+    return with_fields(image, fields) if fields else image
 
 
-def _refuse_swallowed_rows(cells: Sequence[str], table: ImageTable, paths: "TablePaths", at: str) -> None:
+def _refuse_swallowed_rows(cells: Sequence[str], table: ImageTable, paths: TablePaths, at: str) -> None:
     """Refuse a cell that contains the rows below it, between one stray quotation mark and the next. Raises DataError.
 
     A note of several lines is allowed: at most one of its lines names an image.
@@ -279,13 +277,15 @@ def _renamed(listed: list[ListedImage], classes: Mapping[str, str], file: Path) 
     names |= {label: renamed[whole] for label in labels if (whole := names.get(label, label)) in renamed}
     domains = _whole_numbers({image.domain for image in listed})
     clients = _whole_numbers({image.client for image in listed if image.client is not None})
-    if not (names or domains or clients):
+    groups = _whole_numbers({image.group for image in listed})
+    if not (names or domains or clients or groups):
         return listed
     return [
         image._replace(
             label=names.get(image.label, image.label),
             domain=domains.get(image.domain, image.domain),
             client=clients.get(image.client, image.client) if image.client is not None else None,
+            group=groups.get(image.group, image.group),
         )
         for image in listed
     ]
@@ -299,48 +299,3 @@ def _whole_numbers(names: Collection[str]) -> dict[str, str]:
 def _order(image: ListedImage) -> tuple[str, str, str]:
     """Sorts by domain, class and path. Paths sort like Path objects, folder by folder, but much faster."""
     return image.domain, image.label, str(image.path).replace(os.sep, "\0")
-
-
-def _plain(name: str) -> str:
-    """A column name without differences that readers overlook: case, width and the number of spaces."""
-    return " ".join(unicodedata.normalize("NFKC", name).casefold().split())
-
-
-class TablePaths:
-    """Finds the files that a table's paths mean on this machine. Opens none.
-
-    Tables are written on one system and read on another: with backslashes, `~`, or ü as two characters. A path that
-    exists as it is written is always taken so.
-    """
-
-    def __init__(self, folder: Path) -> None:
-        self.folder = str(folder)
-        self._parents: dict[str, Path] = {}
-
-    def find(self, text: str) -> Path:
-        """The path of a file, without `.` and `..`, whether it exists or not."""
-        if not text.isascii() or "\\" in text or text[0] == "~":
-            text = self._local_spelling(text)
-        parent, _, name = text.rpartition("/")
-        if name in ("", ".", ".."):
-            parent, name = text, ""
-        folder = self._parents.get(parent)  # a known parent halves the time, which matters for a million paths
-        if folder is None:
-            path = os.path.join(self.folder, parent or ("/" if text.startswith("/") else ""))
-            folder = self._parents[parent] = Path(_without_dots(path))
-        return folder / name
-
-    def _local_spelling(self, text: str) -> str:
-        """The path as it is written if that exists, else as another system would write it."""
-        slashed = os.path.expanduser(text.replace("\\", "/"))
-        spellings = [text, *(unicodedata.normalize(form, slashed) for form in ("NFC", "NFD")), slashed]
-        return next((s for s in spellings if os.path.lexists(os.path.join(self.folder, s))), slashed)
-
-
-def _without_dots(folder: str) -> str:
-    """A folder's path without `..`, which after a symbolic link leads elsewhere than the text says."""
-    plain = os.path.normpath(folder)
-    try:
-        return plain if os.path.samefile(plain, folder) else os.path.realpath(folder)
-    except OSError:
-        return os.path.realpath(folder) if os.path.isdir(folder) else plain

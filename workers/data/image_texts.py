@@ -88,8 +88,8 @@ def build_with_texts(
     first, own = dict[Path, ListedImage](), defaultdict[Path, set[str]](set)
     for image in listed:
         known = first.setdefault(image.path, image._replace(label=""))
-        if (known.domain, known.client, known.part) != (image.domain, image.client, image.part):
-            message = f"{image.at}{image.path} is listed before with another domain, client or split"
+        if known._replace(at="", name="") != image._replace(label="", at="", name=""):
+            message = f"{image.at}{image.path} is listed before with another group, domain, client or split"
             raise DataError(message, hint="all rows of an image must agree on them")
         own[image.path] |= {image.label} - {""}
     images = build_images(*check_files([first[path] for path in sorted(first)], source, on_unreadable))

@@ -14,7 +14,7 @@ import numpy.typing as npt
 
 from quorate.schemas.collected_errors import ErrorCollector
 from quorate.schemas.errors import DataError
-from quorate.schemas.names import alike, difference, normalise_name
+from quorate.schemas.names import alike, difference, normalise_name, reading
 from quorate.schemas.objective import Objective
 from quorate.workers.data import image_files
 
@@ -44,6 +44,7 @@ class Images:
     groups: the group of each image, or empty. The usual split keeps a group together: variants of one drawing, say.
     skipped: files that were left out because they cannot be read. They are not moved.
     ignored: the number of files and folders that do not belong to the data. notes: sentences on how the data were read.
+    warnings: sentences on what may be wrong with that.
     splits: domains with the name of a part of a split, e.g. `test`. They may be either.
     texts: all labels or all captions of each image, unless the objective is `single_label`. `labels` then only serves
     to divide the images.
@@ -74,6 +75,7 @@ class Images:
     copies: tuple[str, ...] = ()
     is_val_added: bool = False
     is_pinned: bool = False
+    warnings: tuple[str, ...] = ()
 
     def __len__(self) -> int:
         return len(self.paths)
@@ -111,6 +113,7 @@ class ListedImage(NamedTuple):
     """One image as a data set lists it. client, part: given for all images of a data set, or for none.
 
     at: where it is listed, as the beginning of an error message. name: of the original file, if `path` is a copy.
+    group: its patient, part or video, if that is known.
     """
 
     domain: str
@@ -120,6 +123,7 @@ class ListedImage(NamedTuple):
     part: Part | None = None
     at: str = ""
     name: str = ""
+    group: str = ""
 
 
 def build_images(listed: Sequence[ListedImage], skipped: Sequence[Path] = ()) -> Images:
@@ -140,9 +144,17 @@ def build_images(listed: Sequence[ListedImage], skipped: Sequence[Path] = ()) ->
         classes=classes,
         clients=tuple(clients[image.client] for image in listed if image.client is not None),
         parts=tuple(image.part for image in listed if image.part is not None),
+        groups=group_names([image.group for image in listed], [image.path for image in listed]),
         skipped=tuple(skipped),
         names=tuple(image.name for image in listed) if all(image.name for image in listed) else (),
     )
+
+
+def group_names(groups: Sequence[str], paths: Sequence[Path]) -> tuple[str, ...]:
+    """The group of each image, in one spelling; none if all are empty. An image without a group is one of its own."""
+    if not any(groups):
+        return ()
+    return tuple(reading(group) or "/".join(path.parts[-3:]) for group, path in zip(groups, paths, strict=True))
 
 
 def spellings(kind: str, names: Iterable[str]) -> dict[str, str]:
@@ -185,5 +197,15 @@ def check_files(
                 skipped.append(image.path)
     errors.raise_errors()
     if not readable:
-        raise DataError(f"{source}: none of {len(listed)} files can be read as an image")
+        example = f": {why_unreadable(skipped[0])}" if skipped else ""
+        raise DataError(f"{source}: none of {len(listed)} files can be read as an image{example}")
     return readable, skipped
+
+
+def why_unreadable(path: Path) -> str:
+    """The error that reading an image gives, with its hint."""
+    try:
+        image_files.decode(path, image_files.read(path))
+    except DataError as e:
+        return str(e)
+    return f"cannot read {path}"

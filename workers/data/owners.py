@@ -71,10 +71,10 @@ class Owners:
         """Raises ConfigError if the images do not have what a run wants to learn."""
         if wanted != self.objective:
             column = {"single_label": "label", "multi_label": "labels", "captions": "caption"}[wanted]
-            raise ConfigError(
-                f"the data have {IN_WORDS[self.objective]}, but the objective is {wanted}",
-                hint=f"set `objective: {self.objective}`, or name the column to read as `{column}` in data.params",
-            )
+            hint = f"set `objective: {self.objective}`, or name the column to read as `{column}` in data.params"
+            if (self.objective, wanted) == ("multi_label", "single_label"):
+                hint += "; label_columns with one class for each image need `one_hot: true`"
+            raise ConfigError(f"the data have {IN_WORDS[self.objective]}, but the objective is {wanted}", hint=hint)
 
     def find(self, name: str) -> Owner:
         """A client or the owner of a held-out domain. Raises DataError."""

@@ -7,40 +7,63 @@ from pydantic import AfterValidator, Field, model_validator
 
 from quorate.infra.text_encoding import text_encoding
 from quorate.schemas.base import Frozen, Label
-from quorate.workers.data.image_tables import TARGETS, Column, read_table
+from quorate.workers.data.image_tables import TARGETS, Column, index_images, read_table
 from quorate.workers.data.images import Images, OnUnreadable
+from quorate.workers.data.layouts import check_layout, with_split
+from quorate.workers.data.path_patterns import PathPattern, Pattern
 
 
 class Csv:
     """Image files listed in a table with columns `path` and `label`, and optionally `domain`, `client` and `split`.
 
-    The table is a CSV file (commas, semicolons or tabs) or a workbook of Excel or LibreOffice. Other columns are
-    ignored. Relative paths start at the file's folder. `client` names the owner of an image and replaces a partition;
-    `split` says what it is for (train, val, test) and replaces the stratified split. A held-out domain is used only for
-    testing. In the place of `label`, a column `labels` has several labels per image, and `caption` a text about it.
+    The table is a CSV file or a workbook. `client` names the owner of an image and replaces a partition; `split` says
+    what it is for (train, val, test). In the place of `label`, `labels` has several labels, and `caption` a text.
     """
 
     class Params(Frozen):
-        """file: the table, with a row that names its columns. on_unreadable: as in `folder`.
+        """file: the table, or a pattern for several: `"{owner}/labels.csv"`, `"{split}.csv"`.
 
-        columns: the table's names for columns, e.g. `{path: filename, label: class}`; null: it has no such column.
+        root: a folder in which images are found by id or name; null: paths start at the table's folder.
+        layout: patterns for the images under `root`, with what the table lacks: `"{owner}/{group}/*"`.
+        exclude: patterns of files and folders under `root` to leave out. on_unreadable: as in `folder`.
+        columns: the table's names or numbers for columns, e.g. `{path: 1, label: class, group: patient_id}`; null: it
+        has no such column. header: whether a row names the columns; without one, spaces may separate them.
         classes: names for labels, e.g. `{"0": cat, "1": dog}`. encoding: of a text without a byte-order mark, e.g.
         cp1252; null is UTF-8. separator: between the labels in a cell of `labels`; null is a vertical bar, a semicolon,
         a comma or a line break. label_columns: columns with 0 or 1 for one class each, in the place of `labels`.
+        one_hot: each image has exactly one of these classes. complete_split: add the parts that the column `split`
+        lacks, as for folders.
         """
 
         file: Path
+        root: Path | None = None
+        layout: tuple[Pattern, ...] = ()
+        exclude: tuple[Pattern, ...] = ()
         on_unreadable: OnUnreadable = "fail"
         columns: dict[Column, str | None] = {}
+        header: bool = True
         classes: dict[Label, Label] = {}
         encoding: Annotated[str, AfterValidator(text_encoding)] | None = None
         separator: str | None = Field(default=None, min_length=1)
         label_columns: tuple[Label, ...] = ()
+        one_hot: bool = False
+        complete_split: bool = False
 
         @model_validator(mode="after")
         def _one_target(self) -> Self:
             if sum(map(bool, [self.label_columns, *map(self.columns.get, TARGETS)])) > 1:
                 raise ValueError("name only one of columns.label, columns.labels, columns.caption and label_columns")
+            if self.one_hot and not self.label_columns:
+                raise ValueError("one_hot needs label_columns")
+            return self
+
+        @model_validator(mode="after")
+        def _check_patterns(self) -> Self:
+            if (self.layout or self.exclude) and self.root is None:
+                raise ValueError("layout and exclude need `root`, the folder with the images")
+            if any("class" in PathPattern(text).fields for text in self.layout):
+                raise ValueError("the table gives the classes: write * in the place of {class}")
+            check_layout(self.layout)
             return self
 
     def __init__(self, params: Params) -> None:
@@ -49,7 +72,7 @@ class Csv:
     def images(self, cache: Path) -> Images:
         """All images that the file lists. Raises DataError, naming the row."""
         p = self.params
-        return read_table(
+        images = read_table(
             p.file,
             p.on_unreadable,
             p.columns,
@@ -57,4 +80,8 @@ class Csv:
             p.classes,
             separator=p.separator,
             label_columns=p.label_columns,
+            one_hot=p.one_hot,
+            header=p.header,
+            index=index_images(p.root, p.layout, p.exclude) if p.root else None,
         )
+        return with_split(images, {part: part for part in images.parts}) if p.complete_split else images

@@ -1,37 +1,54 @@
 """Your own images in folders."""
 
 from pathlib import Path
+from typing import Self
+
+from pydantic import model_validator
 
 from quorate.schemas.base import Frozen, Label
 from quorate.workers.data.image_folders import Expected, read_folders
 from quorate.workers.data.images import Images, OnUnreadable
+from quorate.workers.data.layouts import check_layout
+from quorate.workers.data.path_patterns import PathPattern, Pattern
 
 
 class Folder:
-    """Image files in `<root>/<domain>/<class>/<file>`.
+    """Image files in `<root>/<domain>/<class>/<file>`, in `<root>/<class>/<file>`, or in any `layout`.
 
-    Without domains, in `<root>/<class>/<file>`, all images belong to the domain `all`.
-    Folders called train, val and test are kept as the split: above the domains, below them, or without any.
-    `domains` says where under the root each domain lies, if its folder has another name: `{Real_World: [Real World]}`;
-    of several places the first that exists counts, and other folders are not read. `classes` names classes whose
-    folders are called otherwise: `{"0": bird}`. `expect` says what must be there:
-    `{classes: 7, images: {photo: 1670}}`.
+    Folders called train, val and test are kept as the split.
     """
 
     class Params(Frozen):
-        """root: the folder that contains one folder per domain.
+        """root: the folder with the images.
 
-        domains: where each domain lies, if its folder has another name. classes: names for the classes, by the names of
-        their folders. expect: what must be there; otherwise the data are refused.
+        layout: patterns that say what the paths mean, e.g. `"{owner}/{class}/{group}/*.dcm"` or `"{class}_*.jpg"`.
+        exclude: patterns of files and folders to leave out. split_lists: text files that list the images of each part,
+        e.g. `"{split}.txt"`. domains: without a layout, the folders of each domain: `{Real_World: [Real World]}`; the
+        first that exists counts. classes: names for the classes, by the names of their folders: `{"0": bird}`.
+        expect: what must be there: `{classes: 7, images: {photo: 1670}}`.
         on_unreadable: `fail` stops at a file that is not an image; `skip` leaves it out and counts it. To skip, every
         file is decoded once more when a worker begins with a run.
         """
 
         root: Path
+        layout: tuple[Pattern, ...] = ()
+        exclude: tuple[Pattern, ...] = ()
+        split_lists: Pattern | None = None
         domains: dict[Label, tuple[str, ...]] | None = None
         classes: dict[Label, Label] = {}
         expect: Expected | None = None
         on_unreadable: OnUnreadable = "fail"
+
+        @model_validator(mode="after")
+        def _check_patterns(self) -> Self:
+            if any("class" not in PathPattern(text).fields for text in self.layout):
+                raise ValueError('a layout needs {class}, as in "{class}/{owner}/*"')
+            check_layout(self.layout)
+            if self.layout and self.domains is not None:
+                raise ValueError("give either `layout` or `domains`")
+            if self.split_lists and PathPattern(self.split_lists).fields != ["split"]:
+                raise ValueError('split_lists needs {split} and no other field, as in "*_{split}.txt"')
+            return self
 
     def __init__(self, params: Params) -> None:
         self.params = params
@@ -39,4 +56,13 @@ class Folder:
     def images(self, cache: Path) -> Images:
         """All images under root. Raises DataError."""
         p = self.params
-        return read_folders(p.root, p.domains, p.classes, p.expect, p.on_unreadable)
+        return read_folders(
+            p.root,
+            p.domains,
+            p.classes,
+            p.expect,
+            p.on_unreadable,
+            layout=p.layout,
+            exclude=p.exclude,
+            split_lists=p.split_lists,
+        )

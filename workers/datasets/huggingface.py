@@ -13,10 +13,10 @@ from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.objective import Objective
 from quorate.schemas.validation_errors import suggestion
 from quorate.workers.data.decoding import SUFFIXES
-from quorate.workers.data.image_folders import part_named
 from quorate.workers.data.image_tables import parse_cell
 from quorate.workers.data.image_texts import build_with_texts, split_labels, without_vector
 from quorate.workers.data.images import NO_DOMAIN, Images, ListedImage, OnUnreadable, Part, build_images, check_files
+from quorate.workers.data.part_names import part_named
 from quorate.workers.data.train_test_split import complete_split
 
 
@@ -32,7 +32,7 @@ class HuggingFace:
 
         name: on the hub, e.g. flwrlabs/pacs. folder: parquet files, or what `save_to_disk` wrote.
         split: which of its splits is read, and then split again; null reads all, and keeps them as the split.
-        image, label, domain, client: columns; null where there is none. on_unreadable: as in `folder`.
+        image, label, domain, client, group: columns; null where there is none. on_unreadable: as in `folder`.
         labels, caption: a column with several labels, or with one or more captions, to read in the place of `label`.
         """
 
@@ -45,6 +45,7 @@ class HuggingFace:
         caption: str | None = None
         domain: str | None = None
         client: str | None = None
+        group: str | None = None
         on_unreadable: OnUnreadable = "fail"
 
         @model_validator(mode="after")
@@ -79,6 +80,12 @@ class HuggingFace:
         images = self._build(image for image in listed if image.part == "test" or image.path not in tested)
         return complete_split(images, parts)
 
+    def column_types(self, cache: Path) -> dict[str, str]:
+        """The name of each column's type, such as Image or ClassLabel. Raises DataError, ConfigError."""
+        loaded = self._load(_library(), cache / "huggingface")
+        first = next(iter(loaded.values())) if isinstance(loaded, dict) else loaded
+        return {name: type(feature).__name__ for name, feature in first.features.items()}
+
     def _build(self, listed: Iterable[ListedImage]) -> Images:
         if self.texts:
             objective: Objective = "multi_label" if self.params.labels else "captions"
@@ -98,7 +105,7 @@ class HuggingFace:
     def _listed(self, library: Any, dataset: Any, cache: Path) -> Iterator[ListedImage]:
         """The images of one split. Raises DataError."""
         p = self.params
-        for column in filter(None, (p.image, self.label, self.texts, p.domain, p.client)):
+        for column in filter(None, (p.image, self.label, self.texts, p.domain, p.client, p.group)):
             if column not in dataset.column_names:
                 raise DataError(f"{self.where}: no column {column!r}", hint=suggestion(column, dataset.column_names))
             feature = _item(dataset.features[column]) if column == self.texts else dataset.features[column]
@@ -128,18 +135,19 @@ class HuggingFace:
 
     def _rows(self, dataset: Any, folder: Path) -> Iterator[ListedImage]:
         p = self.params
+        columns = {"label": self.label, "domain": p.domain, "client": p.client, "group": p.group}
         for number, row in enumerate(dataset, start=1):
             at = f"{self.where}: row {number}: "
             values = {
                 kind: parse_cell(kind, _text(dataset.features[column], row[column]), at)
-                for kind, column in (("label", self.label), ("domain", p.domain), ("client", p.client))
+                for kind, column in columns.items()
                 if column is not None
             }
             path = _file(row[p.image] or {}, folder, at)
             name = Path(row[p.image].get("path") or "").name
             texts = self._texts(dataset.features[self.texts], row[self.texts], at) if self.texts else [values["label"]]
-            for text in texts or [""]:
-                yield ListedImage(values.get("domain", NO_DOMAIN), text, path, values.get("client"), at=at, name=name)
+            image = ListedImage(values.get("domain", NO_DOMAIN), "", path, values.get("client"), at=at, name=name)
+            yield from (image._replace(label=text, group=values.get("group", "")) for text in texts or [""])
 
     def _texts(self, feature: Any, value: Any, at: str) -> list[str]:
         """The labels or captions in one cell. Raises DataError."""

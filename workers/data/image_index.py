@@ -1,0 +1,86 @@
+"""Finds the image that a table or a list means by an id, a bare name, or a path from another machine."""
+
+import re
+from collections import defaultdict
+from collections.abc import Iterator, Mapping
+from pathlib import Path
+from urllib.parse import unquote
+
+from quorate.schemas.errors import DataError
+from quorate.schemas.names import reading
+from quorate.schemas.validation_errors import shorten
+from quorate.workers.data.part_names import part_named
+from quorate.workers.data.path_patterns import Fields
+
+_UPLOAD_PREFIX = re.compile(r"[0-9a-f]{8}-")
+"""What Label Studio puts before the name of an uploaded file."""
+
+
+class ImageIndex:
+    """The images under a root by name. images: their relative paths, each with the fields that a layout gives it."""
+
+    def __init__(self, root: Path, images: Mapping[str, Fields]) -> None:
+        self.root, self.images = root, images
+        self._by_key: dict[str, list[str]] = defaultdict(list)
+        for path in images:
+            for key in _keys(path.rpartition("/")[2]):
+                self._by_key[key].append(path)
+        folders = {path.rpartition("/")[0] for path in images}
+        self._folders = {reading(folder.rpartition("/")[2]) for folder in folders}
+
+    def find(self, text: str, known: Fields, at: str = "") -> str | None:
+        """The one image that a text means, or None. Raises DataError if it means several. at: begins that message."""
+        found = self.candidates(text, known)
+        if len(found) > 1:
+            message = f"{at}{shorten(text)!r} may mean {found[0]} or {found[1]}"
+            raise DataError(message, hint="leave the wrong ones out with `exclude` or `layout`, or write the path")
+        return found[0] if found else None
+
+    def candidates(self, text: str, known: Fields) -> list[str]:
+        """The images that fit a text best. known: fields that an image must not contradict."""
+        if text in self.images and _agree(self.images[text], known):
+            return [text]
+        *folders, name = re.split(r"[/\\]|\?d=", text)
+        named = next((self._by_key[key] for key in _spellings(name) if key in self._by_key), [])
+        found = [path for path in named if _agree(self.images[path], known)]
+        if not (folders and found):
+            return found
+        shared = [_shared_folders(folders, path) for path in found]
+        if not max(shared) and reading(folders[-1]) in self._folders:
+            return []  # its folder is here without it, so a file of this name elsewhere is another image
+        return [path for path, count in zip(found, shared, strict=True) if count == max(shared)]
+
+
+def _keys(name: str) -> set[str]:
+    """What a file may be called: its name, that without the extension, and `#7` for `007.png`."""
+    name = reading(name)
+    stem = name.rpartition(".")[0] or name
+    return {name, stem, *_as_number(stem)}
+
+
+def _spellings(name: str) -> Iterator[str]:
+    """The keys to try for a name, the most exact one first."""
+    yield reading(name)
+    yield from _as_number(name.removesuffix(".0"))
+    yield (unquoted := reading(unquote(name)))
+    if prefix := _UPLOAD_PREFIX.match(unquoted):
+        yield unquoted[prefix.end() :]
+
+
+def _as_number(text: str) -> list[str]:
+    """Spreadsheets drop the zeros at the beginning of an id."""
+    return [f"#{text.lstrip('0')}"] if text.isdecimal() else []
+
+
+def _agree(fields: Fields, known: Fields) -> bool:
+    return all(_meaning(name, fields[name]) == _meaning(name, known[name]) for name in fields.keys() & known.keys())
+
+
+def _meaning(field: str, text: str) -> str | None:
+    return part_named(text) if field == "split" else reading(text)
+
+
+def _shared_folders(folders: list[str], path: str) -> int:
+    """How many of the last folders a path has too."""
+    pairs = list(zip(reversed(folders), reversed(path.split("/")[:-1]), strict=False))
+    return next((i for i, (one, other) in enumerate(pairs) if reading(one) != reading(other)), len(pairs))

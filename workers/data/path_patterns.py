@@ -1,0 +1,121 @@
+"""Patterns that say what the parts of a path mean, such as `{owner}/{class}/{group}/*.dcm` or `{class}_*.jpg`.
+
+`*` is any text within a name, `**` any number of folders, and `{number}` a whole number. Case does not count.
+"""
+
+import re
+from collections.abc import Iterable, Mapping
+from typing import Annotated
+from unicodedata import normalize
+
+from pydantic import AfterValidator, TypeAdapter, ValidationError
+
+from quorate.schemas.base import Label
+from quorate.schemas.errors import DataError
+from quorate.schemas.validation_errors import shorten
+from quorate.workers.data.images import NO_DOMAIN, ListedImage
+from quorate.workers.data.part_names import PART_NAME, part_named
+
+FIELDS = {"class": "[^/]+", "owner": "[^/]+", "domain": "[^/]+", "group": "[^/]+", "split": PART_NAME}
+WILDCARDS = {"**/": "(?:[^/]+/)*", "**": ".+", "*": "[^/]*", "{number}": r"(?<!\d)\d+"}
+
+MOST_PER_NAME = 6
+"""Fields and wildcards in one name, and `**` in one pattern. The time to match grows exponentially with them."""
+
+Fields = Mapping[str, str]
+"""The text that a path has in place of each field of a pattern."""
+
+_TOKEN = re.compile(r"((?<![^/])\*\*(?:/|$)|\*|\{[^{}/]*\})")
+_LABEL: TypeAdapter[str] = TypeAdapter(Label)
+
+
+class PathPattern:
+    """A pattern for relative paths. Raises ValueError for a text that is none."""
+
+    def __init__(self, text: str) -> None:
+        self.text = text
+        self.fields: list[str] = []
+        pattern = normalize("NFC", text).replace("\\", "/").removeprefix("./")
+        _refuse_invalid(pattern)
+        if re.search(r"(/|(^|/)\{\w+\})$", pattern):  # it ends with a folder
+            pattern = f"{pattern.rstrip('/')}/*"
+        self._regex = re.compile("".join(map(self._translate, _TOKEN.split(pattern))), re.IGNORECASE | re.DOTALL)
+
+    def match(self, path: str) -> Fields | None:
+        """The fields of a path with forward slashes; None if it does not match."""
+        found = self._regex.fullmatch(path if path.isascii() else normalize("NFC", path))
+        return found.groupdict() if found else None
+
+    def _translate(self, token: str) -> str:
+        if token in WILDCARDS:
+            return WILDCARDS[token]
+        if not _TOKEN.fullmatch(token):
+            return re.escape(token)
+        name = token[1:-1]
+        if name not in FIELDS:
+            known = ", ".join(f"{{{field}}}" for field in (*FIELDS, "number"))
+            raise ValueError(f"the pattern {shorten(self.text)!r} has {shorten(token)}, which is none of {known}")
+        if name in self.fields:
+            return f"(?P={name})"
+        self.fields.append(name)
+        return f"(?P<{name}>{FIELDS[name]})"
+
+
+def _refuse_invalid(pattern: str) -> None:
+    if not pattern or pattern.startswith("/") or ".." in pattern.split("/"):
+        raise ValueError(f"the pattern {shorten(pattern)!r} must be a path below the root")
+    most = max(pattern.count("**"), *(len(_TOKEN.findall(name)) for name in pattern.split("/")))
+    if most > MOST_PER_NAME:
+        raise ValueError(f"the pattern {shorten(pattern)!r} has over {MOST_PER_NAME} wildcards in a name")
+
+
+Pattern = Annotated[str, AfterValidator(lambda text: PathPattern(text).text)]
+"""A parameter that holds the text of a PathPattern."""
+
+
+def has_fields(text: str) -> bool:
+    """Whether a text has a field, and so is meant as a pattern."""
+    return any(f"{{{field}}}" in text for field in FIELDS)
+
+
+def literal(name: str) -> str:
+    """A pattern for exactly this name, as far as a pattern can say that."""
+    return re.sub(r"[*{}\\\ud800-\udfff]+", "*", name)
+
+
+def first_match(patterns: Iterable[PathPattern], path: str) -> Fields | None:
+    """The fields of a path by the first pattern that matches it."""
+    return next((fields for pattern in patterns if (fields := pattern.match(path)) is not None), None)
+
+
+class Exclusions:
+    """Files and folders to leave out. As in .gitignore, a pattern without a slash matches a name at any depth."""
+
+    def __init__(self, patterns: Iterable[str]) -> None:
+        texts = (text.replace("\\", "/").rstrip("/") for text in patterns)
+        self._patterns = [PathPattern(text if "/" in text else f"**/{text}") for text in texts]
+
+    def __contains__(self, path: str) -> bool:
+        return bool(self._patterns) and first_match(self._patterns, path) is not None
+
+
+def with_fields(image: ListedImage, fields: Fields) -> ListedImage:
+    """The image with what the fields add to it. An owner is a client, and also the domain if there is none.
+
+    Raises DataError for a field that is not valid text.
+    """
+    names = {field: _valid_name(text, image) for field, text in fields.items()}
+    return image._replace(
+        label=image.label or names.get("class", ""),
+        domain=names.get("domain", names.get("owner", NO_DOMAIN)) if image.domain == NO_DOMAIN else image.domain,
+        client=image.client or names.get("owner"),
+        part=image.part or (part_named(names["split"]) if "split" in names else None),
+        group=image.group or names.get("group", ""),
+    )
+
+
+def _valid_name(text: str, image: ListedImage) -> str:
+    try:
+        return _LABEL.validate_python(text)
+    except ValidationError:
+        raise DataError(f"{image.path}: the name {text!r} is not valid text", hint="rename it") from None
