@@ -94,7 +94,7 @@ ON_SETS: dict[str, Callable[[Sequence[Path]], Iterator[Cell]]] = {
 
 @cache
 def _proposed(folder: Path) -> Changes:
-    return quorate.init(folder)
+    return quorate.init(folder, verbose=False)
 
 
 def _conditions(folder: Path) -> dict[str, Changes]:

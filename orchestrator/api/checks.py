@@ -7,7 +7,10 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from quorate.infra.settings import Settings
+from quorate.orchestrator.api.data_warnings import data_warnings
 from quorate.orchestrator.api.findings import Findings
+from quorate.orchestrator.api.image_shapes import describe_shapes
+from quorate.orchestrator.api.leak_checks import leak_warnings
 from quorate.orchestrator.experiment import preflight, starting_model
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.experiment.privacy_rules import privacy_warnings
@@ -18,15 +21,15 @@ from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.experiment import SiteData
 from quorate.schemas.objective import FEWEST_CLASSES, IN_WORDS
 from quorate.schemas.splits import EarlierRun
-from quorate.workers.class_texts import join_quoted, name_warnings
+from quorate.workers.class_texts import name_warnings
 from quorate.workers.data import image_files
 from quorate.workers.data.image_contents import with_contents
-from quorate.workers.data.image_tables import MAYBE_MISSING
-from quorate.workers.data.images import UNREADABLE_HINT, Indices
-from quorate.workers.data.owners import Owner, Owners, read_images, read_owners
+from quorate.workers.data.image_copies import with_copies
+from quorate.workers.data.images import UNREADABLE_HINT, Images
+from quorate.workers.data.owners import Owner, Owners, owners_of, read_images
 from quorate.workers.data.run_split import Splitter
-from quorate.workers.data.train_test_overlap import find_overlap
 from quorate.workers.execution.site import shared_domains
+from quorate.workers.models._base import Backbone
 
 BATCH = 256
 """Images that are handed to the threads at a time."""
@@ -35,7 +38,7 @@ BATCH = 256
 def check_experiment(plan: Plan, environment: Settings, findings: Findings) -> None:
     """Check the data and the backbone."""
     experiment = plan.experiment
-    classes = starting_model.classes_of(experiment, ())
+    classes, paths = starting_model.classes_of(experiment, ()), tuple[Path, ...]()
     if experiment.data is None:
         sites = ", ".join(experiment.sites or ())
         findings.add_fact(f"the data are at {sites}: each owner checks them there with `quorate check site.yaml`")
@@ -45,25 +48,31 @@ def check_experiment(plan: Plan, environment: Settings, findings: Findings) -> N
             findings.add_fact(f"updates of {experiment.method.name}: {plan.method.sends}")
     else:
         with findings.step("reading the data") as status:
-            owners = preflight.read_owners(experiment, environment)
+            images, owners = preflight.read_data(experiment, environment)
+            findings.warnings += data_warnings(images, owners)
             if earlier := starting_model.earlier_run(experiment):
-                owners = _owners_after(earlier, Splitter(experiment.data, experiment.seed), environment, findings)
-            classes = starting_model.classes_of(experiment, owners.classes)
+                owners = _owners_after(earlier, Splitter(experiment.data, experiment.seed), images, findings)
+            classes, paths = starting_model.classes_of(experiment, owners.classes), images.paths
             _check_images(owners, findings, status, decoded=experiment.data.params.get("on_unreadable") == "skip")
             findings.problems += preflight.data_problems(experiment, owners)
             for name in sorted(plan.method.named - {*owners.clients, *owners.held_out}):
                 message = f"the method's parameters name the client {name}, which nobody has"
                 findings.problems.append(ConfigError(message, hint="use a name of the list above"))
     findings.warnings += [*plan.warnings, *privacy_warnings(plan)]
-    _check_backbone(plan, classes, environment, findings)
+    is_loaded = _check_backbone(plan, classes, environment, findings)
+    with findings.step("looking at the shapes of the images"):
+        _check_shapes(paths, plan.backbone if is_loaded else None, findings)
 
 
 def check_site(site: SiteData, environment: Settings, findings: Findings) -> None:
     """Check what a site offers, without a backbone: each run chooses its own."""
     with findings.step("reading the data") as status:
-        owners = read_owners(site.data, seed=0, cache=environment.cache, site="site")
+        images = with_copies(read_images(site.data, environment.cache), environment.cache)
+        owners = owners_of(images, site.data, seed=0, site="site")
+        findings.warnings += data_warnings(images, owners)
         _check_images(owners, findings, status, decoded=site.data.params.get("on_unreadable") == "skip")
         findings.warnings += name_warnings(owners.classes)
+        _check_shapes(images.paths, None, findings)
         findings.facts += _what_leaves(site, owners)
 
 
@@ -76,9 +85,9 @@ def _what_leaves(site: SiteData, owners: Owners) -> Iterator[str]:
     yield from (f"- the images themselves, to {url} (if the experiment names it)" for url in site.endpoints)
 
 
-def _owners_after(earlier: EarlierRun, splitter: Splitter, environment: Settings, findings: Findings) -> Owners:
+def _owners_after(earlier: EarlierRun, splitter: Splitter, images: Images, findings: Findings) -> Owners:
     """The owners with the split that they have in a run that starts from an earlier one."""
-    images = with_contents(read_images(splitter.data, environment.cache))
+    images = with_contents(images)
     record, changes = splitter.decide(images, [earlier.split or Splitter(splitter.data, earlier.seed).guess(images)])
     findings.warnings += starting_model.split_warnings(changes)
     return splitter.owners(images, record)
@@ -93,57 +102,16 @@ def _check_images(owners: Owners, findings: Findings, status: Status, *, decoded
         findings.facts.append(f"{counted(len(owners.classes), 'class')}: {', '.join(classes)}")
     findings.facts += owners.notes
     if owners.ignored:
-        findings.facts.append(f"ignored: {counted(owners.ignored, 'file')} or folders that operating systems add")
+        findings.facts.append(f"ignored (side files, and what operating systems add): {owners.ignored:,}")
     findings.skipped += map(path_text, owners.skipped)
     everyone = owners.clients | owners.held_out
     for name, owner in everyone.items():
         findings.facts.append(f"{name}{_domain(name, owner)}: {_counts(owner, held_out=name in owners.held_out)}")
-    findings.warnings += _missing_values(owners)
-    findings.warnings += _never_trained(owners)
     damaged = [] if decoded else list(_damaged([p for o in everyone.values() for p in o.images.paths], status))
     findings.problems += damaged
     if not damaged:
         status.text = "looking for test images that are also training images"
-        findings.warnings += _duplicates(owners)
-
-
-def _missing_values(owners: Owners) -> Iterator[str]:
-    """A warning for each name that a program may have written for an empty cell."""
-    images = [owner.images for owner in (owners.clients | owners.held_out).values()]
-    names = {
-        "class": set(owners.classes),
-        "client": {name for own in images for name in own.clients},
-        "domain": {name for own in images for name in own.domains},
-        "caption": {text for own in images if own.objective == "captions" for texts in own.texts for text in texts},
-    }
-    for kind, found in names.items():
-        for name in sorted(found & MAYBE_MISSING):
-            yield f"the {kind} {name!r} may stand for a missing value (if so, fill it in or leave these images out)"
-
-
-def _never_trained(owners: Owners) -> Iterator[str]:
-    """A warning if a class has test images, but no client trains on it."""
-    everyone = (owners.clients | owners.held_out).values()
-    trained = {name for owner in everyone for name in _classes(owner, owner.parts.train)}
-    tested = {name for owner in everyone for name in _classes(owner, owner.parts.test)}
-    if names := sorted(tested - trained):
-        hint = "add training images; remove test images without a label"
-        yield f"tested but never trained on here: {join_quoted(names)} ({hint})"
-
-
-def _classes(owner: Owner, part: Indices) -> list[str]:
-    counts = owner.images.take(part).class_counts()
-    return [name for name, count in zip(owner.images.classes, counts, strict=True) if count]
-
-
-def _duplicates(owners: Owners) -> Iterator[str]:
-    """A warning if there are copies of training images among the test images."""
-    if pairs := list(find_overlap((owners.clients | owners.held_out).values())):
-        tested, trained = pairs[0]
-        yield (
-            f"trained on and tested on: {counted(len(pairs), 'image')}, such as {path_text(tested)}, a copy of "
-            f"{path_text(trained)}; the accuracy will look better than it is (remove the copies)"
-        )
+        findings.warnings += leak_warnings(owners)
 
 
 def _counts(owner: Owner, *, held_out: bool) -> str:
@@ -176,8 +144,11 @@ def _damaged(paths: Sequence[Path], status: Status) -> Iterator[DataError]:
             yield from filter(None, pool.map(verify, paths[start : start + BATCH]))
 
 
-def _check_backbone(plan: Plan, classes: tuple[str, ...], environment: Settings, findings: Findings) -> None:
-    """Try the backbone on the classes, if its weights are on this machine or this machine is to do the work."""
+def _check_backbone(plan: Plan, classes: tuple[str, ...], environment: Settings, findings: Findings) -> bool:
+    """Try the backbone on the classes, if its weights are on this machine or this machine is to do the work.
+
+    Returns whether it could be loaded.
+    """
     backbone = plan.experiment.model.backbone
     missing = list(preflight.missing_files(plan.experiment))
     is_downloaded = (backbone.params.get("pretrained") or backbone.params.get("repo")) and not backbone.params.get(
@@ -185,10 +156,10 @@ def _check_backbone(plan: Plan, classes: tuple[str, ...], environment: Settings,
     )
     if not environment.bus.startswith("local:") and (missing or is_downloaded):
         findings.add_fact("the workers check the backbone and the class names when a run begins")
-        return
+        return False
     findings.problems += missing
     if missing:
-        return
+        return False
     with findings.step("loading the backbone", LOADING_S):
         fingerprint = preflight.backbone_fingerprint(plan.experiment)
         findings.facts.append(f"backbone {backbone.name}: fingerprint {fingerprint[:12]}")
@@ -196,3 +167,12 @@ def _check_backbone(plan: Plan, classes: tuple[str, ...], environment: Settings,
             verdict = preflight.judge_classes(plan, classes, environment)
             findings.warnings += verdict.warnings
             findings.problems += filter(None, [verdict.refused])
+        return True
+    return False
+
+
+def _check_shapes(paths: Sequence[Path], backbone: Backbone | None, findings: Findings) -> None:
+    """Note how much of the images the backbone sees."""
+    notes = describe_shapes(paths, backbone)
+    findings.facts += notes.facts
+    findings.warnings += notes.warnings

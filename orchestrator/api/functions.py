@@ -1,7 +1,8 @@
 """The functions of `import quorate`. Imports torch only when it is needed."""
 
 import os
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+import sys
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -31,18 +32,35 @@ Source = str | Path | Mapping[str, Any] | Experiment
 FEDCLIP_PARAMS = {"preset", "optimiser", "lr", "weight_decay", "loss", "batch", "epochs", "weight"}
 
 
-def init(images: str | Path) -> dict[str, Any]:
-    """An experiment for a folder of images, DOMAIN/CLASS/FILE or CLASS/FILE, as a dict for `run`.
+@python_hints()
+def init(
+    images: str | Path,
+    *,
+    layout: str | Sequence[str] = (),
+    exclude: str | Sequence[str] = (),
+    columns: Mapping[str, str | int | None] | None = None,
+    root: str | Path | None = None,
+    encoding: str | None = None,
+    verbose: bool = True,
+) -> dict[str, Any]:
+    """An experiment for a folder of images or a table of labels, as a dict for `run`.
 
-    It is what `quorate init` writes: owners, rounds and a backbone that fit the images. Raises DataError.
+    It is what `quorate init` writes: the layout, owners, rounds and a backbone that fit the images.
+    layout, exclude, columns, root, encoding: as in the data sets `folder` and `csv`, if they should not be guessed.
+    verbose: whether to print on stderr what was found and what was left out. Raises DataError, ConfigError.
     """
     logs.set_up_library()
+    from quorate.orchestrator.api.discovery.reading import Choices  # noqa: PLC0415
     from quorate.orchestrator.api.new_experiment import propose, run_name  # noqa: PLC0415
 
-    folder = Path(os.path.expanduser(images)).absolute()
-    values = yaml.safe_load(propose(folder, str(folder), run_name(folder), settings.read().cache).text)
+    source = Path(os.path.expanduser(images)).absolute()
+    choices = Choices.checked(layout, exclude, columns or {}, root, encoding)
+    proposal = propose(source, str(source), run_name(source), settings.read().cache, choices)
+    if verbose:
+        print(*proposal.found, sep="\n", file=sys.stderr)
+    values = yaml.safe_load(proposal.text)
     backbone = Model.model_validate(values["model"]["backbone"]).backbone.model_dump(exclude_defaults=True)
-    return dict(values, model={"backbone": backbone}, method={"name": values["method"]})
+    return dict(values, model={**values["model"], "backbone": backbone}, method={"name": values["method"]})
 
 
 @python_hints()

@@ -12,6 +12,9 @@ REWORDED = {
     r"--plugin (\S+)": r"quorate.load(..., plugins=['\1'])",
     r"--set data\.params\.expect=null": "data={'params': {'expect': None}}",
     r"--data site\.yaml": "site='site.yaml'",
+    r"--column '?label=(.+?)'?(?= \(|,|$)": r"columns={'label': '\1'}",
+    r"--layout ": "layout=",
+    r"--root\b": "root=",
     r"(?<!\S)--name\b": "name",
     r"(?<!\S)--(group|client|weights)\b": r"quorate.load(..., \1=)",
 }

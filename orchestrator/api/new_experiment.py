@@ -1,150 +1,223 @@
-"""Proposes an experiment for the images in a folder, as a YAML text with comments."""
+"""Proposes an experiment, or a site's file, for a folder or a table of images: a YAML text with comments."""
 
-import io
 import json
+import os
 import re
-from collections.abc import Sequence
-from dataclasses import dataclass
+from collections.abc import Mapping
+from dataclasses import dataclass, replace
 from math import ceil
 from pathlib import Path
+from typing import Any
 
-import numpy as np
-from PIL import Image
-
-from quorate.orchestrator.formatting import counted, plain
+from quorate.orchestrator.api.discovery.icons import (
+    COLOURS,
+    DARK,
+    FLAT,
+    ICON_SIDE,
+    MOSTLY,
+    SAMPLE,
+    THUMBNAIL,
+    has_icons,
+)
+from quorate.orchestrator.api.discovery.reading import Choices, Reading
+from quorate.orchestrator.api.discovery.search import search
+from quorate.orchestrator.api.discovery.summary import MOST_NAMES, listed, summary
+from quorate.orchestrator.api.image_shapes import choose_fit
+from quorate.orchestrator.formatting import counted
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import DataError
-from quorate.schemas.experiment import Data
+from quorate.schemas.experiment import Data, Model
+from quorate.schemas.objective import FEWEST_CLASSES
 from quorate.workers.class_texts import PUBLISHED
-from quorate.workers.data.decoding import open_image
-from quorate.workers.data.image_files import decode, read
-from quorate.workers.data.owners import Owners, read_owners
+from quorate.workers.data.images import Images
+from quorate.workers.data.owners import Owners, owners_of, read_images
+from quorate.workers.data.part_names import part_named
+from quorate.workers.data.table_columns import COLUMNS
 from quorate.workers.models.small import Small
 
+__all__ = ["Proposal", "propose", "propose_site", "run_name"]
+__all__ += ["COLOURS", "DARK", "FLAT", "ICON_SIDE", "MOSTLY", "MOST_NAMES", "SAMPLE", "THUMBNAIL"]  # offered by 0.4
+
 SIMULATED_OWNERS = 4
-SAMPLE = 20
-"""Images of each owner that are looked at to tell icons from other pictures."""
-
-ICON_SIDE = 128
-"""The most pixels a side of an icon that is not transparent."""
-
-THUMBNAIL, COLOURS, FLAT = 64, 8, 0.55
-"""In a thumbnail of an icon with so many pixels a side, so many colours fill at least this share."""
-
-DARK = 64
-"""Up to this brightness a corner is black, as in a medical scan."""
-
-MOSTLY = 0.75
-"""An owner has icons if this share of its images look like one."""
-
-MOST_NAMES = 12
-"""Names in a comment."""
 
 PHOTOS = PUBLISHED
 DOWNLOAD = "the first run downloads it (816 MB)"
 TEXT = """\
 # Paths are relative to this file. `quorate check` shows all other settings with their defaults.
 name: {name}
-data:
-  name: folder
-  params: {{root: {root}}}
+{data}
   # {classes}
   partition: {partition}
   # {owners}
-  # hold_out: [DOMAIN]  # only tests on a domain, and never trains on it
+  {hold_out}
 model:
   backbone: {backbone}
-  # {reason}
-method: logistic  # others: quorate list method
+  # {reason}{fit}
+{method}
 rounds:
   versions: 20
   in_flight: {in_flight}  # how many clients are asked at the same time
   quorum: {quorum}  # how many updates make a new version
   floor: {floor}  # with how many a round may close at its deadline
+{evaluate}"""
+PERSONAL = """\
 evaluate:
   personal: true  # each owner adapts the joint model to its own images
   # score: balanced_accuracy  # if rare classes matter as much as common ones
+"""
+SITE_TEXT = """\
+# The data of one site. Paths are relative to this file. `quorate check` shows what leaves the site in a run.
+{data}
+  # {classes}
 """
 
 
 @dataclass(frozen=True)
 class Proposal:
-    """An experiment for a folder of images. text: the YAML. owners: who has which images by it.
+    """A file for some images. text: the YAML. owners: who has which images by it.
 
-    backbone: a sentence on which one it names, and why.
+    backbone: a sentence on which one it names, and why. found: lines on what was found and what was left out.
     """
 
     text: str
     owners: Owners
     backbone: str = ""
+    found: tuple[str, ...] = ()
 
 
-def propose(images: Path, root: str, name: str, cache: Path) -> Proposal:
-    """An experiment for a folder. root: the folder as the file names it. Raises DataError if it cannot be used."""
-    for_tables = "for a table of labels write data: {name: csv, params: {file: TABLE}}, see `quorate list csv`"
-    if images.is_file():
-        raise DataError(f"{root} is a file, but a folder with a folder for each class is needed", hint=for_tables)
-    # `quorate check` names the files that are left out here
-    data = Data(params={"root": str(images), "on_unreadable": "skip"}, partition=Choice(name="by_domain"))
-    owners = read_owners(data, seed=0, cache=cache)
-    if len(owners.classes) < 2:
-        hint = f"the folder above it may have a folder for each class; {for_tables}"
-        raise DataError(f"{root} has a single class, {owners.classes[0]!r}: a classifier needs two", hint=hint)
-    domains = {domain for owner in owners.clients.values() for domain in owner.domains}
-    partition, note = "{name: by_domain}", "each folder of domains is an owner"
-    if len(domains) == 1:
-        simulated = Choice(name="dirichlet", params={"clients": SIMULATED_OWNERS})
-        owners = read_owners(data.model_copy(update={"partition": simulated}), seed=0, cache=cache)
-        partition = f"{{name: dirichlet, params: {{clients: {SIMULATED_OWNERS}}}}}"
-        note = "there is only one domain, so the owners are simulated, each with other classes"
+def propose(images: Path, root: str, name: str, cache: Path, choices: Choices | None = None) -> Proposal:
+    """An experiment for a folder or a table. root: that path as the file names it. Raises DataError, ConfigError."""
+    readings = search(source := Path(os.path.abspath(images)), choices or Choices(), cache)
+    data, found = _read(readings[0], cache)
+    if len(found.classes) < FEWEST_CLASSES[found.objective]:
+        raise DataError(f"{root} has a single class, {found.classes[0]!r}: a classifier needs two")
+    data, owners, note = _with_owners(data, found)
     backbone, reason = _backbone(owners)
+    fit, why = choose_fit(found.paths, Model.model_validate(backbone).backbone)
     in_flight = len(owners.clients)
     text = TEXT.format(
-        name=json.dumps(name), root=json.dumps(root, ensure_ascii=False), partition=partition, backbone=backbone,
-        reason=reason, classes=f"{counted(len(owners.classes), 'class')}: {_names(owners.classes)}",
-        owners=f"{counted(len(owners.clients), 'owner')}: {_names(list(owners.clients))} ({note})",
-        in_flight=in_flight, quorum=ceil(0.75 * in_flight), floor=ceil(in_flight / 2),
-    )  # fmt: skip
-    return Proposal(text, owners, f"backbone {backbone}: {reason}")
+        name=json.dumps(name),
+        data=_data_text(data, source, root),
+        classes=_classes_text(found),
+        partition=_partition_text(data.partition),
+        owners=f"{counted(in_flight, 'owner')}: {listed(list(owners.clients))} ({note})",
+        hold_out=f"{_hold_out_text(data)}  # only tests on a domain, and never trains on it",
+        backbone=backbone,
+        reason=reason,
+        fit=f"\n  fit: {fit}  # {why}" if fit else "",
+        method=_method_text(found),
+        in_flight=in_flight,
+        quorum=ceil(0.75 * in_flight),
+        floor=ceil(in_flight / 2),
+        evaluate=PERSONAL if found.objective == "single_label" else "",
+    )
+    chosen = f"backbone {backbone}: {reason}" + (f"\nfit {fit}: {why}" if fit else "")
+    return Proposal(text, owners, chosen, summary(readings, found, owners, note))
+
+
+def propose_site(images: Path, root: str, cache: Path, choices: Choices | None = None) -> Proposal:
+    """The same for the file of a site, which is one client. Raises DataError, ConfigError."""
+    choices = choices or Choices()
+    best, *others = search(source := Path(os.path.abspath(images)), choices, cache)
+    best = _as_one_client(best, choices)
+    data, found = _read(best, cache)
+    owners = owners_of(found, data, seed=0, site="site")
+    text = SITE_TEXT.format(data=_data_text(data, source, root), classes=_classes_text(found))
+    if data.hold_out:
+        text += f"  {_hold_out_text(data)}\n"
+    return Proposal(text, owners, found=summary([best, *others], found, owners, "this site"))
 
 
 def run_name(folder: Path) -> str:
-    """The name of a folder as the name of an experiment."""
-    return re.sub(r"[^a-zA-Z0-9_.-]+", "-", folder.resolve().name).strip("-_.")[:40] or "mine"
+    """The name of a folder, or of a table without its extension, as the name of an experiment."""
+    name = folder.resolve().name if folder.is_dir() else folder.resolve().stem
+    return re.sub(r"[^a-zA-Z0-9_.-]+", "-", name).strip("-_.")[:40] or "mine"
+
+
+def _read(reading: Reading, cache: Path) -> tuple[Data, Images]:
+    """The data of a reading and their images. They skip unreadable files if there are any. Raises DataError."""
+    data = Data(name=reading.name, params=dict(reading.params))
+    try:
+        images = read_images(data, cache)
+    except DataError:
+        data = Data(name=reading.name, params={**reading.params, "on_unreadable": "skip"})
+        images = read_images(data, cache)
+    for_testing = () if images.parts else (name for name in set(images.domains) if part_named(name) in ("val", "test"))
+    return data.model_copy(update={"hold_out": tuple(sorted(for_testing))}), images
+
+
+def _with_owners(data: Data, images: Images) -> tuple[Data, Owners, str]:
+    """The data with a partition if they need one, their owners, and a note on these. Raises DataError."""
+    owners = owners_of(images, data, seed=0)
+    if images.clients:
+        return data, owners, "as the data name them"
+    partition, note = Choice(name="by_domain"), "each domain is an owner"
+    if len({domain for owner in owners.clients.values() for domain in owner.domains}) == 1:
+        partition = Choice(name="dirichlet", params={"clients": SIMULATED_OWNERS})
+        note = "there is only one domain, so the owners are simulated"
+    data = data.model_copy(update={"partition": partition})
+    return data, owners_of(images, data, seed=0), note
+
+
+def _as_one_client(reading: Reading, choices: Choices) -> Reading:
+    """The reading with domains in place of guessed owners, because the names of a site's clients leave it."""
+    params = dict(reading.params)
+    if "layout" in params and not choices.layout:
+        params["layout"] = [text.replace("{owner}", "{domain}") for text in params["layout"]]
+    if reading.name == "csv":
+        params["file"] = Path(str(params["file"]).replace("{owner}", "{domain}"))
+    if reading.name == "csv" and "client" not in choices.columns and reading.owners:
+        params["columns"] = {**params.get("columns", {}), "client": None}
+    if reading.name == "huggingface" and "client" not in choices.columns:
+        params.pop("client", None)
+    return replace(reading, params=params)
 
 
 def _backbone(owners: Owners) -> tuple[str, str]:
     """The backbone that fits the images, and why."""
-    if not all(_has_icons(owner.images.paths) for owner in owners.clients.values()):
+    if not owners.classes or not all(has_icons(owner.images.paths) for owner in owners.clients.values()):
         return PHOTOS, DOWNLOAD
     if unknown := Small(Small.Params()).unknown(owners.classes):
-        return PHOTOS, f"{DOWNLOAD}; the bundled CLIP `small` does not know {_names(unknown)}"
+        return PHOTOS, f"{DOWNLOAD}; the bundled CLIP `small` does not know {listed(unknown)}"
     return "small", f"bundled, and only for icons; for other images write {PHOTOS}"
 
 
-def _has_icons(paths: Sequence[Path]) -> bool:
-    sample = paths[:: max(1, len(paths) // SAMPLE)]
-    return sum(map(_is_icon, sample)) >= MOSTLY * len(sample)
+def _data_text(data: Data, source: Path, root: str) -> str:
+    """The beginning of the section `data`. source, root: a path, and how the file names it."""
+    lines = [f"    {key}: {_value_text(value, source, root)}" for key, value in data.params.items()]
+    params = f" {{{lines[0].strip()}}}" if len(lines) == 1 else "\n".join(["", *lines])
+    return f"data:\n  name: {data.name}\n  params:{params}"
 
 
-def _is_icon(path: Path) -> bool:
-    """Whether an image is small or transparent, and has a few flat colours. A doubtful one is no icon."""
-    data = read(path)
-    with open_image(io.BytesIO(data)) as image:
-        is_transparent = image.has_transparency_data and np.asarray(image.convert("RGBA"))[..., 3].min() == 0
-        if image.format == "JPEG" or (max(image.size) > ICON_SIDE and not is_transparent):
-            return False
-    return _is_flat(decode(path, data))
+def _value_text(value: Any, source: Path, root: str) -> str:
+    if isinstance(value, Path):
+        value = root if value == source else os.path.normpath(os.path.join(root, os.path.relpath(value, source)))
+    if isinstance(value, Mapping):
+        pairs = (f"{_key_text(key)}: {json.dumps(inner, ensure_ascii=False)}" for key, inner in value.items())
+        return f"{{{', '.join(pairs)}}}"
+    return json.dumps(value, ensure_ascii=False)
 
 
-def _is_flat(image: Image.Image) -> bool:
-    pixels = np.asarray(image.resize((THUMBNAIL, THUMBNAIL), Image.Resampling.NEAREST))
-    counts = np.sort(np.unique(pixels.reshape(-1, 3), axis=0, return_counts=True)[1])
-    if max(image.size) > THUMBNAIL:
-        counts = counts[:-1]  # without the background, because it may be a photo of a product on white
-    return bool(counts[-COLOURS:].sum() >= FLAT * counts.sum() and pixels[0, 0].max() > DARK)
+def _key_text(key: str) -> str:
+    return key if key in COLUMNS else json.dumps(key, ensure_ascii=False)
 
 
-def _names(names: Sequence[str]) -> str:
-    more = f" and {len(names) - MOST_NAMES} more" if len(names) > MOST_NAMES else ""
-    return plain(", ".join(names[:MOST_NAMES])) + more
+def _classes_text(images: Images) -> str:
+    return f"{counted(len(images.classes), 'class')}: {listed(images.classes)}" if images.classes else "captions"
+
+
+def _partition_text(partition: Choice | None) -> str:
+    if partition is None:
+        return "null"
+    params = ", ".join(f"{key}: {value}" for key, value in partition.params.items())
+    return f"{{name: {partition.name}, params: {{{params}}}}}" if params else f"{{name: {partition.name}}}"
+
+
+def _hold_out_text(data: Data) -> str:
+    return f"hold_out: {json.dumps(data.hold_out, ensure_ascii=False)}" if data.hold_out else "# hold_out: [DOMAIN]"
+
+
+def _method_text(images: Images) -> str:
+    if images.objective == "single_label":
+        return "method: logistic  # others: quorate list method"
+    return f"objective: {images.objective}\nmethod: fedavg  # others: quorate list method"

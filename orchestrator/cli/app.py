@@ -18,7 +18,7 @@ from quorate.schemas.errors import QuorateError
 
 COMMANDS = {
     "demo": "Run the demo, which needs no files and no download.",
-    "init": "Write an experiment for your own images.",
+    "init": "Write an experiment or a site's file for your own images.",
     "run": "Run an experiment.",
     "check": "Check an experiment and its data, or a site.yaml, before a run.",
     "list": "List all plugins: methods, codecs, selectors and the others.",

@@ -24,8 +24,10 @@ from quorate.schemas.run_records import Commit
 from quorate.workers.class_texts import ClassCheck, check_classes
 from quorate.workers.data import owners as data_owners
 from quorate.workers.data.features import Features
-from quorate.workers.data.images import UNREADABLE_HINT
+from quorate.workers.data.image_copies import with_copies
+from quorate.workers.data.images import UNREADABLE_HINT, Images
 from quorate.workers.data.owners import Owners
+from quorate.workers.data.run_split import as_in_0_3
 from quorate.workers.execution import training_device
 from quorate.workers.execution.run_data import RunData
 from quorate.workers.models._base import Backbone
@@ -102,12 +104,19 @@ def missing_files(experiment: Experiment) -> Iterator[ConfigError]:
 
 def read_owners(experiment: Experiment, environment: Settings) -> Owners:
     """Who owns which images. Raises ConfigError, DataError."""
+    return read_data(experiment, environment)[1]
+
+
+def read_data(experiment: Experiment, environment: Settings) -> tuple[Images, Owners]:
+    """All images, and who owns which in a first run. Raises ConfigError, DataError."""
     if experiment.data is None:
         sites = ", ".join(experiment.sites or ())
         raise ConfigError(f"the data are at {sites} and can only be checked there", hint="quorate check site.yaml")
-    owners = data_owners.read_owners(experiment.data, seed=experiment.seed, cache=environment.cache)
+    images = data_owners.read_images(experiment.data, environment.cache)
+    images = as_in_0_3(images) if experiment.defaults == "0.3" else with_copies(images, environment.cache)
+    owners = data_owners.owners_of(images, experiment.data, seed=experiment.seed)
     owners.check_objective(experiment.objective)
-    return owners
+    return images, owners
 
 
 def backbone_fingerprint(experiment: Experiment) -> str:

@@ -101,7 +101,7 @@ def with_model(state: State, adapter: Adapter, agreed: Setting, method: Method) 
 
 
 def split_warnings(changes: SplitChanges | None, site: str | None = None) -> Iterator[str]:
-    """What the user should know about the test images of a run that starts from another one."""
+    """What the user should know about the test images of a run."""
     if changes is None:
         return
     where = f" at {site}" if site else ""
@@ -117,9 +117,15 @@ def split_warnings(changes: SplitChanges | None, site: str | None = None) -> Ite
         )
     if changes.not_tested:
         yield (
-            f"start_from: the test{where} leaves out {changes.not_tested:,} of the images that the data set aside "
-            "for it, because the model learns or has learned from the same images"
+            f"the test{where} leaves out {changes.not_tested:,} of the images that the data set aside "
+            "for it, because the model learns or has learned from the same images or groups"
         )
+    for count, relation in ((changes.copied, "a copy"), (changes.grouped, "an image of their group")):
+        if count:
+            yield (
+                f"{count:,} of the test images have {relation} in training, so the accuracy will look better than it "
+                "is (`quorate check` names one)"
+            )
 
 
 def warnings(adapter: Adapter, seed: int, method: Method, prompts: Sequence[str] = ()) -> Iterator[str]:

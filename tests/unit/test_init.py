@@ -122,12 +122,12 @@ def test_a_folder_of_one_class_is_a_mistake(folder: Path) -> None:
         made("one")
 
 
-def test_a_file_that_is_no_image_is_left_to_the_check(folder: Path) -> None:
-    paint(folder / "mixed")
-    (folder / "mixed/flat/blue/notes.txt").write_text("the blue ones")
+def test_an_image_that_is_damaged_after_its_header_is_left_to_the_check(folder: Path) -> None:
+    first = min(paint(folder / "mixed").rglob("*.png"))
+    first.write_bytes(first.read_bytes()[:50])
     assert "3 owners, 3 classes" in made("mixed")
     (problem,) = quorate.check("mixed.yaml", model="tests.toys:ToyBackbone").problems
-    assert "notes.txt: not an image" in str(problem)
+    assert f"cannot read {first}" in str(problem)
 
 
 def test_the_folder_of_images_may_hold_the_experiment_and_its_runs(

@@ -1,0 +1,68 @@
+"""Signs that data were read otherwise than their owner meant. `quorate init` and `quorate check` show them."""
+
+import os
+from collections.abc import Iterator
+from pathlib import Path
+
+from quorate.orchestrator.api.discovery.masks import find_masks
+from quorate.orchestrator.formatting import counted, path_text
+from quorate.workers.class_texts import join_quoted
+from quorate.workers.data.image_tables import MAYBE_MISSING
+from quorate.workers.data.images import Images, Indices
+from quorate.workers.data.owners import Owner, Owners
+
+
+def data_warnings(images: Images, owners: Owners) -> list[str]:
+    """All warnings about a data set and its owners. Opens only a few files."""
+    return [
+        *images.warnings,
+        *_missing_values(images),
+        *_never_trained(owners),
+        *_no_shared_class(images),
+        *_masks(images),
+    ]
+
+
+def _missing_values(images: Images) -> Iterator[str]:
+    """A warning for each name that a program may have written for an empty cell."""
+    names = {
+        "class": set(images.classes),
+        "client": set(images.clients),
+        "domain": set(images.domains),
+        "caption": {text for texts in images.texts for text in texts} if images.objective == "captions" else set(),
+    }
+    for kind, found in names.items():
+        for name in sorted(found & MAYBE_MISSING):
+            yield f"the {kind} {name!r} may stand for a missing value (if so, fill it in or leave these images out)"
+
+
+def _never_trained(owners: Owners) -> Iterator[str]:
+    """A warning if a class has test images, but no client trains on it."""
+    everyone = (owners.clients | owners.held_out).values()
+    trained = {name for owner in everyone for name in _classes(owner, owner.parts.train)}
+    tested = {name for owner in everyone for name in _classes(owner, owner.parts.test)}
+    if names := sorted(tested - trained):
+        hint = "add training images; exclude test images without a label"
+        yield f"tested but never trained on here: {join_quoted(names)} ({hint})"
+
+
+def _classes(owner: Owner, part: Indices) -> list[str]:
+    counts = owner.images.take(part).class_counts()
+    return [name for name, count in zip(owner.images.classes, counts, strict=True) if count]
+
+
+def _no_shared_class(images: Images) -> Iterator[str]:
+    """A warning if each class belongs to one owner, as when patients were taken for classes."""
+    pairs = set(zip(images.clients or images.domains, images.labels.tolist(), strict=True))
+    owners = {owner for owner, _ in pairs} - set(images.splits)
+    if images.objective == "single_label" and len(owners) > 1 and len(pairs) == len(images.classes):
+        hint = 'if the folders are classes with patients or parts in them, set `layout: "{class}/{group}/*"`'
+        yield f"no two owners share a class ({hint})"
+
+
+def _masks(images: Images) -> Iterator[str]:
+    root = Path(os.path.commonpath({path.absolute().parent for path in images.paths}))
+    paths = [path.absolute().relative_to(root).as_posix() for path in images.paths]
+    for pattern, masks in find_masks(root, paths).items():
+        example, hint = path_text(root / masks[0]), f'leave them out with `exclude: "{pattern}"` in data.params'
+        yield f"{counted(len(masks), 'image')} look like masks, such as {example} ({hint})"

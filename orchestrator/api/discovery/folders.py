@@ -1,0 +1,131 @@
+"""Readings in which folders or file names give the classes."""
+
+import re
+from collections import Counter, defaultdict
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from pathlib import Path
+
+from quorate.orchestrator.api.discovery.levels import Level, layout_of, levels_of, role
+from quorate.orchestrator.api.discovery.reading import Reading
+from quorate.schemas.errors import DataError
+from quorate.workers.data.file_tree import FileTree
+from quorate.workers.data.image_folders import list_class_folders
+from quorate.workers.data.layouts import Listing, list_layout, match_layout
+from quorate.workers.data.part_names import part_named
+from quorate.workers.data.path_patterns import PathPattern
+
+NAME_PATTERNS = (
+    "{class}_*",
+    "{class}-*",
+    "{class}.*.*",
+    "{class} *",
+    "{class}{number}.*",
+    "{class}_*_*",
+    "*_{class}.*",
+)
+CAMERA_NAMES = re.compile(r"img|image|dscn?|dscf|pxl|photo|pic|frame|scan|screenshot|train|test|val|left|right", re.I)
+ILLUSTRATIONS = re.compile(
+    r"(.*/)?(docs?|fig(ure)?s|assets|plots|results|demo|examples|static|media)/.*", re.IGNORECASE
+)
+
+SMALL_SHARE = 0.05
+"""A smaller share of all images is taken for illustrations, not for the data."""
+
+FEW_NAMES = 4
+"""Up to this number, folders like `part1` may be classes."""
+
+
+def folder_readings(tree: FileTree) -> list[Reading]:
+    """The plausible layouts of the images in a tree."""
+    paths = [path for path in tree.images if not ILLUSTRATIONS.fullmatch(path)]
+    if len(paths) < (1 - SMALL_SHARE) * len(tree.images):
+        paths = tree.images
+    by_depth = defaultdict(list)
+    for path in paths:
+        by_depth[path.count("/")].append(path)
+    sets = [own for own in by_depth.values() if len(own) >= SMALL_SHARE * len(paths)]
+    return [_widened(reading_of(tree, [text], score), tree) for own in sets for text, score in _layouts(own)]
+
+
+def reading_of(tree: FileTree, layout: Sequence[str], score: float = 0.0) -> Reading:
+    """What a layout finds. Raises DataError if that is nothing."""
+    matches = match_layout(tree, layout).values()
+    return Reading(
+        name="folder",
+        params={"root": tree.root, "layout": list(layout)},
+        option=tuple(word for text in layout for word in ("--layout", text)),
+        images=len(matches),
+        classes=Counter(fields.get("class", "") for fields in matches),
+        owners=tuple(sorted({fields["owner"] for fields in matches if "owner" in fields})),
+        score=score,
+    )
+
+
+def without_usual_layout(reading: Reading) -> Reading:
+    """The reading without its layout, if the data set `folder` finds the same images and classes by itself."""
+    params = dict(reading.params)
+    root, layout, exclude = params["root"], params.pop("layout"), params.get("exclude", ())
+    if "{group}" in layout[0] or "train" in map(part_named, reading.owners):
+        return reading
+    try:
+        usual = list_class_folders(root, None, None, exclude)
+    except DataError:
+        return reading
+    is_same = _labels(usual) == _labels(list_layout(root, layout, exclude))
+    return replace(reading, params=params) if is_same else reading
+
+
+def _labels(listing: Listing) -> dict[Path, str]:
+    return {image.path: image.label for image in listing.images}
+
+
+def _layouts(paths: Sequence[str]) -> Iterator[tuple[str, float]]:
+    """Layouts for paths that are equally deep, with their scores: one for each place where the class may be."""
+    levels = levels_of(paths)
+    free = {i: level for i, level in enumerate(levels) if level.pattern is None}
+    for i, level in free.items():
+        if level.names_groups and len(level.distinct) > FEW_NAMES:
+            continue
+        roles = {j: role(other, level if j > i else None) for j, other in free.items()} | {i: "class"}
+        score = _class_score(level, [other for j, other in free.items() if j < i]) + (i - max(free)) / 10
+        yield layout_of(levels, roles), score
+        for j in (j for j in free if roles[j] == "owner" and free[j].is_numbered and not free[j].names_owners):
+            yield layout_of(levels, roles | {j: "group"}), score - 0.05
+    if named := _class_in_name(paths):
+        pattern, level = named
+        if not any(other.is_nested_in(level) and level.is_nested_in(other) for other in free.values()):
+            yield layout_of(levels, {j: role(other, None) for j, other in free.items()}, pattern), -0.5 * bool(free)
+
+
+def _class_score(level: Level, above: Sequence[Level]) -> float:
+    """How much a level looks like classes. above: the free levels above it."""
+    per_parent = len(level.distinct) / len(above[-1].distinct) if above else 0
+    is_unshared = bool(above) and level.is_nested_in(above[-1]) and (level.is_numbered or per_parent >= FEW_NAMES)
+    return -3.0 * level.names_owners - 3.0 * level.names_groups - 2.0 * is_unshared
+
+
+def _class_in_name(paths: Sequence[str]) -> tuple[str, Level] | None:
+    """The pattern by which nearly all file names begin or end with one of a few words, and these words."""
+    names = [path.rpartition("/")[2] for path in paths]
+    for text in NAME_PATTERNS:
+        pattern = PathPattern(text)
+        level = Level([(pattern.match(name) or {}).get("class", "") for name in names], [])
+        words = level.distinct - {""}
+        is_few = 2 <= len(words) <= len(names) / 3 and level.names.count("") <= SMALL_SHARE * len(names)
+        if is_few and all(re.fullmatch(r"[^\W\d_][\D]*[^\W\d_]", w) and not CAMERA_NAMES.fullmatch(w) for w in words):
+            return text, level
+    return None
+
+
+def _widened(reading: Reading, tree: FileTree) -> Reading:
+    """The reading with `**` where that adds images of the same classes, because some lie a level deeper."""
+    if reading.images == len(tree.images):
+        return reading
+    *folders, name = reading.params["layout"][0].split("/")
+    texts = ["/".join([*folders[:i], "**", *folders[i:], name]) for i in range(1, len(folders) + 1)]
+    if folders[-1:] == ["{class}"] and not any("{" in folder for folder in folders[:-1] if folder != "{owner}"):
+        texts.append(f"{{owner}}/**/{{class}}/{name}")
+    wider = (reading_of(tree, [text]) for text in texts if any(map(PathPattern(text).match, tree.images)))
+    best = max([reading, *(r for r in wider if r.classes.keys() == reading.classes.keys())], key=lambda r: r.images)
+    return replace(best, score=reading.score)

@@ -1,0 +1,68 @@
+"""The reading of a table that the user has named, wherever its images are."""
+
+import os
+from collections.abc import Sequence
+from pathlib import Path
+
+from quorate.infra.tables import WITH_SPACES, open_table
+from quorate.orchestrator.api.discovery.reading import Choices, Reading
+from quorate.orchestrator.api.discovery.tables import TableSearch
+from quorate.schemas.errors import DataError
+from quorate.workers.data import image_files
+from quorate.workers.data.file_tree import FileTree
+from quorate.workers.data.layouts import matching_files
+from quorate.workers.data.other_sources import refuse_url
+from quorate.workers.data.table_paths import TablePaths
+
+
+def images_folder(source: Path, encoding: str | None) -> Path:
+    """The folder that the paths in a table lead to; for ids and for several tables, their own. Raises DataError."""
+    first, *others = matching_files(source)
+    if first.suffix == ".parquet":
+        raise DataError(f"{first} is a file of Hugging Face", hint="name its folder")
+    if image_files.is_image(first):
+        raise DataError(f"{first} is an image", hint="name the folder with all images, or a table of labels")
+    folders = [file.parent for file in (first, *others)] if others else _folders_in(first, encoding)
+    return Path(os.path.commonpath(folders or [first.parent]))
+
+
+def table_reading(source: Path, tree: FileTree, choices: Choices) -> Reading:
+    """The reading of a table, or of those that a pattern matches. Raises DataError."""
+    files = matching_files(source)
+    if not tree.images:
+        raise _without_images(next(iter(files)), tree, choices)
+    search, tables = TableSearch(tree, choices), []
+    for file, fields in files.items():
+        if (columns := search.open(file)) is None:
+            raise _without_images(file, tree, choices)
+        tables.append((columns, fields))
+    return search.reading(source, tables)
+
+
+def _folders_in(file: Path, encoding: str | None) -> list[Path]:
+    """The folders of the files in the first column that has paths."""
+    paths = TablePaths(file.parent)
+
+    def is_image(cell: str) -> bool:
+        return bool(cell) and image_files.is_image(paths.find(cell))
+
+    def fit(cells: Sequence[str]) -> int:
+        return any(map(is_image, cells))
+
+    table = open_table(file, fit, encoding, separators=WITH_SPACES)
+    rows = [cells for _, cells in table.rows(table.top)]
+    column = next((i for cells in rows[:1] for i, cell in enumerate(cells) if is_image(cell)), None)
+    if column is None:
+        return []
+    folders = {paths.find(cell).parent for cells in rows for cell in cells[column : column + 1] if cell}
+    return [folder for folder in folders if os.path.isdir(folder)]
+
+
+def _without_images(file: Path, tree: FileTree, choices: Choices) -> DataError:
+    """The error for a table whose images were not found. Raises DataError if they are at a URL."""
+    for number, cells in open_table(file, len, choices.encoding).rows():
+        for cell in cells:
+            if "://" in cell and not choices.root:
+                refuse_url(cell, f"{file}: row {number}: ")
+    hint = "name their folder with --root, or the column with --column path=NAME"
+    return DataError(f"{file}: no column names images under {tree.root}", hint=hint)

@@ -1,0 +1,64 @@
+"""Readings of the forms in which Hugging Face's library `datasets` saves images."""
+
+import re
+from importlib.util import find_spec
+from pathlib import Path
+
+from quorate.orchestrator.api.discovery.columns import CAPTION_NAMES, ROLE_NAMES, label_rank
+from quorate.orchestrator.api.discovery.reading import Choices, Reading
+from quorate.schemas.errors import DataError
+from quorate.workers.data.file_tree import FileTree
+from quorate.workers.data.table_columns import is_group_name, plain
+from quorate.workers.datasets.huggingface import HuggingFace
+
+PACKED = re.compile(r".*\.(parquet|arrow)")
+METADATA = re.compile(r"([^/]+/)?metadata\.(csv|jsonl|parquet)")
+
+
+def is_huggingface(tree: FileTree) -> bool:
+    """Whether the images are packed into its files, or described by its `metadata` files.
+
+    Without the library, a metadata.csv is read like any other table.
+    """
+    if not tree.images:
+        return any(map(PACKED.fullmatch, tree.others))
+    files = [tree.root / path for path in tree.others if METADATA.fullmatch(path)]
+    if files and all(file.suffix == ".csv" for file in files):
+        return find_spec("datasets") is not None and all(map(_has_file_names, files))
+    return bool(files)
+
+
+def huggingface_reading(tree: FileTree, choices: Choices, cache: Path) -> Reading:
+    """All splits, with the columns whose names or types fit. Raises DataError; ConfigError without the library."""
+    types = HuggingFace(HuggingFace.Params(folder=tree.root, split=None)).column_types(cache)
+    others = [name for name, kind in types.items() if kind != "Image" and name not in choices.columns.values()]
+    columns = {
+        "image": next((name for name, kind in types.items() if kind == "Image"), None),
+        "group": next(filter(is_group_name, others), None),
+    }
+    for role in ("client", "domain"):
+        columns[role] = next((name for name in others if ROLE_NAMES[role].fullmatch(plain(name))), None)
+    if not choices.columns.keys() & {"label", "labels", "caption"}:
+        columns |= _target({name: types[name] for name in others if name not in columns.values()}, tree.root)
+    columns |= {"image" if role == "path" else role: name for role, name in choices.columns.items()}
+    params = {"folder": tree.root, "split": None} | {role: name for role, name in columns.items() if name}
+    return Reading("huggingface", params, (), len(tree.images))
+
+
+def _target(types: dict[str, str], folder: Path) -> dict[str, str]:
+    """The column with labels or captions. Raises DataError."""
+    named = sorted(filter(label_rank, types), key=lambda name: label_rank(name) or ())
+    if labels := named or [name for name, kind in types.items() if kind == "ClassLabel"]:
+        return {"label" if types[labels[0]] in ("Value", "ClassLabel") else "labels": labels[0]}
+    if captions := [name for name in types if plain(name) in CAPTION_NAMES]:
+        return {"caption": captions[0]}
+    hint = f"--column label=NAME, with one of: {', '.join(types)}" if types else "it has none besides the images"
+    raise DataError(f"{folder}: which column has the classes?", hint=hint)
+
+
+def _has_file_names(file: Path) -> bool:
+    try:
+        with file.open("rb") as table:
+            return b"file_name" in table.readline(65_536).replace(b'"', b"").strip().split(b",")
+    except OSError:
+        return False

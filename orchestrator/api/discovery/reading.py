@@ -1,0 +1,72 @@
+"""One way to read a user's files."""
+
+import os
+from collections import Counter
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+from typing import Any, Self
+
+from quorate.infra.text_encoding import text_encoding
+from quorate.schemas.errors import ConfigError, DataError
+from quorate.schemas.validation_errors import suggestion
+from quorate.workers.data.layouts import check_layout
+from quorate.workers.data.path_patterns import Exclusions
+from quorate.workers.data.table_columns import COLUMNS
+
+
+@dataclass(frozen=True)
+class Reading:
+    """A data set with its parameters, and roughly what it would find.
+
+    option: the words after `quorate init` that choose it. images: how many it reads. classes: images by class.
+    score: how likely it is meant, among readings of the same images; 0 is plausible. notes: sentences for the user.
+    question: what the user must decide before it can be used.
+    """
+
+    name: str
+    params: Mapping[str, Any]
+    option: tuple[str, ...]
+    images: int
+    classes: Counter[str] = field(default_factory=Counter)
+    owners: tuple[str, ...] = ()
+    score: float = 0.0
+    notes: tuple[str, ...] = ()
+    question: DataError | None = None
+
+    def changed(self, params: Mapping[str, Any], *notes: str) -> Self:
+        """The reading with more parameters and notes."""
+        return replace(self, params={**self.params, **params}, notes=(*self.notes, *notes))
+
+
+@dataclass(frozen=True)
+class Choices:
+    """What the user has decided. They mean the same as the parameters of the data sets `folder` and `csv`."""
+
+    layout: tuple[str, ...] = ()
+    exclude: tuple[str, ...] = ()
+    columns: Mapping[str, str | None] = field(default_factory=dict)
+    root: Path | None = None
+    encoding: str | None = None
+
+    @classmethod
+    def checked(
+        cls,
+        layout: str | Sequence[str],
+        exclude: str | Sequence[str],
+        columns: Mapping[str, str | int | None],
+        root: str | Path | None,
+        encoding: str | None,
+    ) -> Self:
+        """The choices as users give them. Raises ConfigError."""
+        layout, exclude = ((texts,) if isinstance(texts, str) else tuple(texts) for texts in (layout, exclude))
+        if unknown := sorted(columns.keys() - set(COLUMNS)):
+            raise ConfigError(f"no column has the role {unknown[0]!r}", hint=suggestion(unknown[0], COLUMNS))
+        try:
+            check_layout(layout)
+            Exclusions(exclude)
+            encoding = encoding and text_encoding(encoding)
+        except ValueError as e:
+            raise ConfigError(str(e)) from None
+        names = {role: None if name is None else str(name) for role, name in columns.items()}
+        return cls(layout, exclude, names, Path(os.path.abspath(os.path.expanduser(root))) if root else None, encoding)

@@ -1,0 +1,81 @@
+"""Opens a table of which nothing is known, and finds the column that names the images."""
+
+import re
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from itertools import dropwhile
+from pathlib import Path
+
+from quorate.infra.tables import WITH_SPACES, open_table
+from quorate.schemas.errors import DataError
+from quorate.schemas.validation_errors import shorten, suggestion
+from quorate.workers.data.image_index import ImageIndex
+from quorate.workers.data.table_columns import column_indices, plain
+
+PATH_NAME = re.compile(r"path|file|image|img|photo|picture|name|id")
+
+SAMPLE = 200
+"""Rows in which a column is tried as the one with the images."""
+
+EXAMPLES = 4
+
+
+@dataclass(frozen=True)
+class Sheet:
+    """A whole table. header: the columns' names, or their numbers. path: the index of the column with the images."""
+
+    file: Path
+    header: Sequence[str]
+    rows: Sequence[Sequence[str]]
+    path: int = 0
+    has_header: bool = True
+
+    def values(self, column: int) -> list[str]:
+        """The cells of a column."""
+        return [row[column] if column < len(row) else "" for row in self.rows]
+
+    def index_of(self, name: str) -> int:
+        """The index of a column by its name or its number. Raises DataError."""
+        indices = column_indices(self.header)
+        if plain(name) not in indices:
+            raise DataError(f"{self.file}: no column {name!r}", hint=suggestion(name, self.header))
+        return indices[plain(name)]
+
+    def examples(self, column: int) -> str:
+        """Some values of a column."""
+        values = sorted(set(self.values(column)))
+        more = ", ..." if len(values) > EXAMPLES else ""
+        return ", ".join(shorten(value, 12) for value in values[:EXAMPLES]) + more
+
+
+def read_sheet(file: Path, index: ImageIndex, encoding: str | None, path: str | None = None) -> Sheet | None:
+    """A table, if one of its columns names images of the index. path: that column, if known. Raises DataError."""
+
+    def names_image(cells: Sequence[str]) -> int:
+        return len(cells) > 1 and any(index.candidates(cell, {}) for cell in cells)
+
+    table = open_table(file, names_image, encoding, separators=WITH_SPACES)
+    rows = [cells for _, cells in table.rows()]
+    above = [cells for number, cells in table.rows() if number < table.top]
+    if len(rows) <= len(above) or len(first := rows[len(above)]) < 2:
+        return None
+    header = next((cells for cells in above if _is_as_wide(cells, first)), None)
+    body = list(dropwhile(lambda cells: cells != header, rows))[1:] if header else rows
+    sheet = Sheet(file, header or [str(i + 1) for i in range(len(first))], body, has_header=bool(header))
+    columns = [sheet.index_of(path)] if path else [i for i, name in enumerate(sheet.header) if name]
+    scores = {column: _path_score(sheet, column, index) for column in columns}
+    best = max(scores, key=scores.__getitem__)
+    return replace(sheet, path=best) if scores[best][0] else None
+
+
+def _is_as_wide(cells: Sequence[str], row: Sequence[str]) -> bool:
+    """Whether the cells could name the columns of the row, unlike a title. pandas does not name its index."""
+    return sum(map(bool, cells)) >= max(2, sum(map(bool, row)) - 1)
+
+
+def _path_score(sheet: Sheet, column: int, index: ImageIndex) -> tuple[float, bool, bool]:
+    """The share of cells that name another image each; whether they are more than numbers; whether the name fits."""
+    cells = sheet.values(column)[:: len(sheet.rows) // SAMPLE + 1]
+    found = {path for cell in cells if cell for path in index.candidates(cell, {})[:1]}
+    is_named = bool(PATH_NAME.search(plain(sheet.header[column])))
+    return round(len(found) / len(cells), 1), not "".join(cells).isdecimal(), is_named

@@ -1,0 +1,161 @@
+"""Readings in which one table gives the classes, or one for each owner or part of the split."""
+
+import os
+import re
+from collections import Counter, defaultdict
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+from quorate.orchestrator.api.discovery.columns import Columns, divide_alike, label_rank
+from quorate.orchestrator.api.discovery.levels import Level, layout_of, levels_of, role
+from quorate.orchestrator.api.discovery.reading import Choices, Reading
+from quorate.orchestrator.api.discovery.sheets import read_sheet
+from quorate.schemas.errors import DataError
+from quorate.workers.data.file_tree import FileTree
+from quorate.workers.data.image_index import ImageIndex
+from quorate.workers.data.layouts import match_layout
+from quorate.workers.data.part_names import PART_NAME, part_named
+from quorate.workers.data.path_patterns import Fields, PathPattern, literal
+from quorate.workers.data.table_paths import TablePaths
+
+TABLE_NAME = re.compile(r".*\.(csv|tsv|txt|lst|xlsx?|xlsb|ods)", re.IGNORECASE)
+NOT_LABELS = re.compile(r"submission|predictions?|readme|licen[sc]e|requirements", re.IGNORECASE)
+
+MOST_TABLES = 200
+"""Files that are tried as tables, the highest in the tree first."""
+
+
+@dataclass(frozen=True)
+class _Row:
+    """The image that a row names. is_exact: its cell is the path. is_unique: no other image has that name."""
+
+    path: str
+    label: str
+    is_exact: bool
+    is_unique: bool
+
+
+class TableSearch:
+    """Finds the tables that name the images of a tree. problems: why files could not be read as tables."""
+
+    def __init__(self, tree: FileTree, choices: Choices) -> None:
+        self.tree, self.choices = tree, choices
+        self.index = ImageIndex(tree.root, match_layout(tree, choices.layout))
+        self.problems: list[DataError] = []
+
+    def readings(self) -> list[Reading]:
+        """A reading for each table in the tree, or for each set of tables that belong together."""
+        tables, found = self._open_all(), []
+        while tables:
+            pattern, family = self._largest_family(tables)
+            members = [(tables.pop(path), fields) for path, fields in family.items()]
+            found.append(self.reading(self.tree.root / pattern, members))
+        return found
+
+    def open(self, file: Path) -> Columns | None:
+        """The columns of a table; None if none names images. Raises DataError."""
+        sheet = read_sheet(file, self.index, self.choices.encoding, self.choices.columns.get("path"))
+        return Columns(sheet, self.choices.columns) if sheet else None
+
+    def reading(self, file: Path, tables: Sequence[tuple[Columns, Fields]]) -> Reading:
+        """The reading of some tables, each with the fields of its path. file: their path or pattern."""
+        first, fields = tables[0]
+        rows = [row for columns, own in tables for row in self._rows(columns, own)]
+        differ = any(columns.params() != first.params() for columns, _ in tables)
+        known = {"owner" if name == "client" else name for name in first.roles}
+        levels = levels_of([row.path for row in rows]) if len({row.path.count("/") for row in rows}) == 1 else []
+        params = {"file": file, **self._where(rows, levels, known), **first.params(by_number=differ)}
+        return Reading(
+            name="csv",
+            params=params | ({"encoding": self.choices.encoding} if self.choices.encoding else {}),
+            option=(str(file),),
+            images=len({row.path for row in rows}),
+            classes=Counter(row.label for row in rows) if "label" in first.roles or "one_hot" in params else Counter(),
+            owners=tuple(sorted(set(first.sheet.values(first.roles["client"])))) if "client" in first.roles else (),
+            score=_score(first, rows, levels, has_fields=bool(fields)),
+            notes=tuple(f"other labels: {first.option(column)}" for column in first.other_labels),
+            question=None if first.labels else first.question(),
+        )
+
+    def _open_all(self) -> dict[str, Columns]:
+        stems = {Path(path).stem for path in self.tree.images}  # `7.txt` beside `7.jpg` is no table
+        paths = [path for path in self.tree.others if TABLE_NAME.fullmatch(path) and Path(path).stem not in stems]
+        paths = sorted((p for p in paths if not NOT_LABELS.search(Path(p).name)), key=lambda path: path.count("/"))
+        found = {}
+        for path in paths[:MOST_TABLES]:
+            try:
+                columns = self.open(self.tree.root / path)
+            except DataError as e:
+                self.problems += [] if path.lower().endswith(".txt") else [e]
+                continue
+            if columns and (columns.labels or columns.candidates):
+                found[path] = columns
+        return found
+
+    def _largest_family(self, tables: Mapping[str, Columns]) -> tuple[str, Mapping[str, Fields]]:
+        """The pattern that matches most of these tables and no other file; or else the first table."""
+        first = next(iter(tables))
+        families: dict[str, Mapping[str, Fields]] = {first: {first: {}}}
+        for text in _patterns(first, {name for path in self.tree.images for name in path.split("/")[:-1]}):
+            pattern = PathPattern(text)
+            family = {path: fields for path in self.tree.others if (fields := pattern.match(path))}
+            varies = all(len({fields[name] for fields in family.values()}) > 1 for name in pattern.fields)
+            if varies and first in family and family.keys() <= tables.keys():
+                families[text] = family
+        return max(families.items(), key=lambda item: len(item[1]))
+
+    def _rows(self, columns: Columns, fields: Fields) -> Iterator[_Row]:
+        sheet, root = columns.sheet, self.tree.root
+        paths, near = TablePaths(sheet.file.parent), f"{Path(os.path.relpath(sheet.file.parent, root)).as_posix()}/"
+        for cell, label in zip(sheet.values(sheet.path), columns.labels or [""] * len(sheet.rows), strict=True):
+            if found := self.index.candidates(cell, {}) if cell else []:
+                path = max(found, key=lambda path: (_fields_in(path, fields), path.startswith(near)))
+                yield _Row(path, label, paths.find(cell) == root / path, len(found) == 1)
+
+    def _where(self, rows: Sequence[_Row], levels: Sequence[Level], known: set[str]) -> dict[str, Any]:
+        """The parameters that find the images, with what folders add to the known roles. None if paths suffice."""
+        if self.choices.layout:
+            return {"root": self.tree.root, "layout": list(self.choices.layout)}
+        free = {i: level for i, level in enumerate(levels) if level.pattern is None}
+        roles = {i: role(level, None) for i, level in free.items() if not _has_classes(level, rows)}
+        layout = layout_of(levels, {i: name for i, name in roles.items() if name not in known})
+        is_exact = all(row.is_exact for row in rows)
+        if PathPattern(layout).fields or (levels and not is_exact and not all(row.is_unique for row in rows)):
+            return {"root": self.tree.root, "layout": [layout]}
+        return {} if is_exact else {"root": self.tree.root}
+
+
+def _patterns(table: str, folders: set[str]) -> Iterator[str]:
+    """The path of a table with `{split}` for a part's name in it, with `{owner}` for a folder's name, or both."""
+    word = r"(?i)(?<![^\W_])(?:{})(?![^\W_])".format
+    with_split = re.sub(word(PART_NAME), "{split}", literal(table))
+    yield with_split
+    for name in sorted(name for name in folders if name.lower() in table.lower() and not part_named(name)):
+        yield from (re.sub(word(re.escape(name)), "{owner}", text) for text in (literal(table), with_split))
+
+
+def _fields_in(path: str, fields: Fields) -> int:
+    """How many of the fields the folders of a path repeat."""
+    folders = path.lower().split("/")[:-1]
+    is_split = "split" in fields and part_named(fields["split"]) in map(part_named, folders)
+    return is_split + (fields.get("owner", "/").lower() in folders)
+
+
+def _has_classes(level: Level, rows: Sequence[_Row]) -> bool:
+    """Whether the folders of a level only sort the images by their labels."""
+    labels = defaultdict(set)
+    for name, row in zip(level.names, rows, strict=True):
+        labels[name].add(row.label)
+    return role(level, None) == "owner" and not level.names_owners and all(len(own) == 1 for own in labels.values())
+
+
+def _score(columns: Columns, rows: Sequence[_Row], levels: Sequence[Level], *, has_fields: bool) -> float:
+    """A table beats class folders if it names its labels as such, and says more than the folders do."""
+    if not columns.labels:
+        return -2.0
+    if any(divide_alike(level.names, [row.label for row in rows]) for level in levels):
+        return 1.0 if has_fields or columns.roles.keys() & {"group", "split", "client", "domain"} else -1.0
+    is_named = "label" in columns.roles and label_rank(columns.sheet.header[columns.roles["label"]])
+    return 1.0 if is_named else -1.0

@@ -1,0 +1,314 @@
+"""`quorate init` on folders as people keep them. No file is moved."""
+
+import os
+import zipfile
+from pathlib import Path
+
+import numpy as np
+import pytest
+from PIL import Image
+
+import quorate
+from quorate.schemas.errors import ConfigError, DataError
+from quorate.workers.data.owners import read_owners
+from quorate.workers.execution.site import read_site
+from tests.support.layouts import expand, found, masks, photos, run_init, table, texts
+
+PETS = ("cat", "dog")
+TOY = "tests.toys:ToyBackbone"
+
+
+@pytest.fixture(autouse=True)
+def _here(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("QUORATE_CACHE", str(tmp_path / "cache"))
+
+
+@pytest.mark.parametrize(
+    ("template", "layout", "owners", "groups"),
+    [
+        ("{c}/{i}.png", None, 0, 0),
+        ("{o}/{c}/{i}.png", None, 2, 0),
+        ("download/{c}/{i}.ppm", None, 0, 0),
+        ("{s}/{s}/{c}/{i}.png", None, 0, 0),
+        ("seg_{s}/{c}/{i}.png", None, 0, 0),
+        ("download/v2/{o}/{c}/{i}.png", "download/v2/{owner}/{class}/*", 2, 0),
+        ("download/{s}/{o}/{c}/{i}.png", "download/{split}/{owner}/{class}/*", 2, 0),
+        ("{o}/images/{c}/{i}.png", "{owner}/images/{class}/*", 2, 0),
+        ("{c}/Imgs/{i}.png", "{class}/Imgs/*", 0, 0),
+        ("{c}/{c}_images/{i}.png", "{class}/*/*", 0, 0),
+        ("{c}/hospital_{o}/{i}.png", "{class}/{owner}/*", 2, 0),
+        ("{c}/{s}/{i}.png", "{class}/{split}/*", 0, 0),
+        ("{c}/patient_{p}/{i}.png", "{class}/{group}/*", 0, 6),
+        ("{c}/{c[0]}x{p}/{i}.png", "{class}/{group}/*", 0, 12),
+        ("P{p:03}/{c}/{i}.png", "{group}/{class}/*", 0, 6),
+        ("{o}/{c}/{o[0]}{c[0]}{p}/{i}.png", "{owner}/{class}/{group}/*", 2, 24),
+        ("{c}/case{p}/series{i}/1.png", "{class}/{group}/*/*", 0, 6),
+        ("IMAGES/{c}_{i}.jpg", "IMAGES/{class}_*", 0, 0),
+        ("{c}.{i}.jpg", "{class}.*.*", 0, 0),
+        ("{c}1{i}.jpg", "{class}{number}.*", 0, 0),
+        ("site_{o}/{c} ({i}).jpg", "{owner}/{class} *", 2, 0),
+        ("a {{b}} *c/v2/{c}/{i}.png", "a *b* *c/v2/{class}/*", 0, 0),
+    ],
+)
+def test_the_layout_is_found(template: str, layout: str | None, owners: int, groups: int) -> None:
+    template = template.replace("{c[0]}", "{k}").replace("{o[0]}", "{o}")
+    expected = {
+        path.absolute(): pet for pet in PETS for path in photos(f"data/{template}", c=[pet], k=[pet[0]])
+    }  # fmt: skip
+    result = found("data")
+    assert result.labels() == expected
+    assert result.params.get("layout") == (layout and [layout])
+    assert len(result.owners.clients) == (owners or 4) and ("simulated" in result.said) == (not owners)
+    assert len(set(result.images.groups)) == groups
+    assert f"2 classes: cat ({len(expected) // 2}), dog ({len(expected) // 2})" in result.said
+    if "{s}" in template:
+        assert {path for path in expected if "test" in str(path.relative_to(Path.cwd()))} == set(result.files("test"))
+
+
+@pytest.mark.parametrize("template", ["{c}/patient_{p}/{i}.png", "P{p}/{c}/{i}.png"])
+def test_a_patient_is_on_one_side_and_with_one_owner(template: str) -> None:
+    photos(f"data/{template}", p=range(20), i=range(2))
+    places: dict[str, set] = {}
+    for name, owner in found("data").owners.clients.items():
+        for part in ("train", "val", "test"):
+            for i in getattr(owner.parts, part):
+                places.setdefault(owner.images.groups[i], set()).add((name, part))
+    assert len(places) == 20 and {len(own) for own in places.values()} == {1}
+
+
+def test_two_readings_are_both_shown_and_the_option_chooses() -> None:
+    photos("data/{c}/{o}/{i}.png")
+    guess = found("data")
+    assert guess.images.classes == ("berlin", "paris")
+    assert (
+        "another reading (20 images; classes cat, dog; owners berlin, paris): --layout '{class}/{owner}/*'"
+        in guess.said
+    )
+    chosen = found("data", "--layout", "{class}/{owner}/*")
+    assert (chosen.images.classes, list(chosen.owners.clients)) == (PETS, ["berlin", "paris"])
+    assert quorate.init("data", layout="{class}/{owner}")["data"]["params"]["layout"] == ["{class}/{owner}"]
+
+
+def test_numbered_folders_may_be_owners_or_patients() -> None:
+    photos("data/{p}/{c}/{i}.png")
+    result = found("data")
+    assert len(result.owners.clients) == 6 and "--layout '{group}/{class}/*'" in result.said
+
+
+def test_owners_that_share_no_class_are_warned_of() -> None:
+    photos("data/cat/{name}/{i}.png", name=["smith", "miller"])
+    photos("data/dog/{name}/{i}.png", name=["jones", "brown"])
+    assert "warning: no two owners share a class" in found("data").said
+    assert "{class}/{group}/*" in " ".join(quorate.check("e.yaml", model=TOY).warnings)
+
+
+def test_an_owner_with_one_more_level_is_not_lost() -> None:
+    photos("data/{o}/{c}/{i}.png")
+    photos("data/rome/export/{c}/{i}.png")
+    assert {name: len(o.images) for name, o in found("data").owners.clients.items()} == dict.fromkeys(
+        ("berlin", "paris", "rome"), 10
+    )
+
+
+def test_pictures_of_a_readme_and_side_files_are_left_out_and_counted() -> None:
+    photos("data/{c}/{i}.jpg")
+    texts("data/{c}/{i}.json", "{}")
+    assert len(found("data").images) == 10
+    checked = quorate.check("e.yaml", model=TOY)
+    assert not checked.problems and "ignored (side files, and what operating systems add): 10" in checked.facts
+    photos("data/overview.jpg")
+    result = found("data")
+    assert len(result.images) == 10
+    assert "left out (outside the layout): overview.jpg\nleft out (not images): 10 (.json)" in result.said
+
+
+def test_a_flat_test_folder_without_labels_is_left_out_although_it_is_larger() -> None:
+    photos("data/train/{c}/{i}.jpg")
+    photos("data/test/{i}.jpg", i=range(30))
+    result = found("data")
+    assert (result.images.classes, len(result.images), result.images.parts) == (PETS, 10, ())
+    assert "left out (outside the layout): 30, such as test/0.jpg" in result.said
+
+
+def test_test_images_without_a_label_are_warned_of_and_can_be_excluded() -> None:
+    photos("data/train/{c}/{i}.jpg")
+    photos("data/test/unknown/{i}.jpg")
+    assert "warning: tested but never trained on here: 'unknown'" in found("data").said
+    assert found("data", "--exclude", "test").images.classes == PETS
+
+
+def test_a_test_folder_beside_owners_is_held_out() -> None:
+    photos("data/{o}/{c}/{i}.jpg", o=["berlin", "paris", "test"])
+    owners = found("data").owners
+    assert (list(owners.clients), list(owners.held_out)) == (["berlin-0", "paris-0"], ["test"])
+
+
+@pytest.mark.parametrize(
+    ("images", "mask_files"),
+    [
+        ("{c}/{c}{i}.png", ["{c}/{c}{i}_mask.png"]),
+        ("{c}/{c} ({i}).png", ["{c}/{c} ({i})_mask.png", "{c}/{c} (0)_mask_1.png"]),
+        ("{c}/images/{i}.png", ["{c}/masks/{i}.png"]),
+        ("{c}/Imgs/{i}.jpg", ["{c}/Imgs/{i}.png"]),
+        ("bottle/{s}/{c}/{i}.png", ["bottle/ground_truth/{c}/{i}_mask.png"]),
+        ("{s}/{c}/{i}.png", ["ground_truth/{c}/{i}_mask.png"]),
+    ],
+)
+def test_masks_are_left_out(images: str, mask_files: list[str]) -> None:
+    wanted = {path.absolute() for path in photos(f"data/{images}")}
+    for template in mask_files:
+        masks(f"data/{template}")
+    result = found("data")
+    assert (set(result.images.paths), result.images.classes) == (wanted, PETS)
+    assert "taken for masks and excluded" in result.said and "warning" not in result.said
+
+
+def test_check_warns_of_masks_and_its_cure_works() -> None:
+    photos("data/{c}/{i}.png")
+    masks("data/{c}/{i}_mask.png")
+    experiment = {"data": {"params": {"root": "data"}}, "model": TOY, "method": "fedavg"}
+    (warning,) = (text for text in quorate.check(experiment).warnings if "look like masks" in text)
+    assert warning.startswith("10 images") and '`exclude: "*_mask.*"`' in warning
+    cured = quorate.check(experiment, data={"params": {"exclude": "*_mask.*"}})
+    assert "left out (excluded): 10, such as cat/0_mask.png" in cured.facts and "masks" not in str(cured.warnings)
+
+
+@pytest.mark.parametrize("draw", [photos, masks])
+def test_a_class_may_be_called_mask(draw) -> None:
+    draw("data/{c}/{i}.png", c=["mask", "face"])
+    assert found("data").images.classes == ("face", "mask")
+
+
+def test_split_lists_are_kept() -> None:
+    photos("data/real/{c}/{i}.jpg")
+    table("data/real_train.txt", "", "real/{c}/{i}.jpg 0", i=range(4))
+    table("data/real_test.txt", "", "e:\\old\\real\\{c}\\4.jpg 0")
+    result = found("data")
+    assert {path.name for path in result.files("test")} == {"4.jpg"} and len(result.files("test")) == 2
+    assert "real_train.txt and real_test.txt are kept as the split" in result.said
+
+
+@pytest.mark.parametrize(
+    ("train", "why"), [([0], "it lists only 4 of 10 images"), (range(5), "cat/4.jpg is also in the list for test")]
+)
+def test_split_lists_that_do_not_fit_are_named(train: range, why: str) -> None:
+    photos("data/{c}/{i}.jpg")
+    table("data/train.txt", "", "{c}/{i}.jpg", i=train)
+    table("data/test.txt", "", "{c}/4.jpg")
+    result = found("data")
+    assert "the split in {split}.txt is not used" in result.said and why in result.said and not result.images.parts
+
+
+def test_spellings_that_differ_in_separators_are_one_class_or_are_named() -> None:
+    photos("data/berlin/{c}/{i}.png", c=["oak tree", "fir"], i=range(6))
+    photos("data/paris/{c}/{i}.png", c=["oak_tree", "fir"])
+    result = found("data")
+    assert result.images.classes == ("fir", "oak tree") and "'oak tree' and 'oak_tree' are one class" in result.said
+    by_hand = quorate.check({"data": {"params": {"root": "data"}}, "model": TOY, "method": "fedavg"})
+    assert any("'oak tree' and 'oak_tree' count as different classes" in text for text in by_hand.warnings)
+
+
+def test_an_owner_without_a_readable_file_is_named() -> None:
+    photos("data/{o}/{c}/{i}.jpg")
+    texts("data/south/{c}/{i}.jpg", "version https://git-lfs.github.com/spec/v1\n")
+    result = found("data")
+    assert len(result.owners.clients) == 2 and result.params["on_unreadable"] == "skip"
+    assert "left out (unreadable): 10; cannot read data/south/cat/0.jpg: a Git LFS pointer" in result.said
+    assert "warning: no file can be read in data/south\n" in result.said
+    with pytest.raises(DataError, match=r"none of 10 files .*cat/0.jpg: a Git LFS pointer"):
+        found("data/south")
+
+
+def test_the_file_of_a_site_has_one_client_and_can_lie_elsewhere() -> None:
+    photos("data/export/{o}/images/{c}/{i}.png")
+    os.mkdir("etc")
+    said = run_init("data", "--site", "--to", "etc/site.yaml")
+    site = read_site(Path("etc/site.yaml"))
+    owners = read_owners(site.data, seed=0, cache=Path("cache"), site="north")
+    assert {name: len(owner.images) for name, owner in owners.clients.items()} == {"north": 20}
+    assert said.endswith("next: quorate check etc/site.yaml\n")
+
+
+@pytest.mark.parametrize(
+    ("source", "other", "says"),
+    [
+        ("data.zip", None, r"data.zip is an archive \(unpack it"),
+        ("data", "data/scans.tar.gz", r"scans.tar.gz is an archive \(unpack it"),
+        ("data.npz", None, r"data.npz holds NumPy arrays \(save each image"),
+        ("data", "data/arrays.npz", "arrays.npz holds NumPy arrays"),
+        ("data", "data/cat/1.nii.gz", "1.nii.gz is a volume"),
+        ("s3://user:secret@scans/images", None, r"^s3://scans/images is a URL, but images must be on a disk \(copy"),
+    ],
+)
+def test_what_is_no_folder_of_images_is_named(source: str, other: str | None, says: str) -> None:
+    zipfile.ZipFile("data.zip", "w").close()
+    np.savez("data.npz", images=np.zeros(3))
+    texts(other or "other")
+    with pytest.raises(DataError, match=says):
+        found(source)
+    with pytest.raises(DataError, match=says):
+        quorate.run({"data": {"params": {"root": source, "layout": "{class}/*"}}, "method": "fedavg"}, rounds={})
+
+
+@pytest.mark.parametrize(("file", "says"), [("annotations.xml", "CVAT"), ("project-1.json", "Label Studio")])
+def test_annotations_are_named(file: str, says: str) -> None:
+    photos("data/images/{i}.jpg")
+    texts(f"data/{file}")
+    for source in ("data", f"data/{file}"):
+        with pytest.raises(DataError, match=rf"{file} may hold annotations .*{says}.*export the labels as a table"):
+            found(source)
+
+
+@pytest.mark.parametrize("template", ["IMG_{i}{p}.jpg", "images_part_{i}/{p}.jpg", "patient_{p}/{i}.jpg"])
+def test_no_classes_are_invented(template: str) -> None:
+    photos(f"data/{template}")
+    with pytest.raises(DataError, match=r"name no classes \(say where the classes are, e.g. --layout"):
+        found("data")
+
+
+@pytest.mark.parametrize(
+    ("words", "error", "says"),
+    [
+        (["--layout", "{klass}/*"], ConfigError, "has {klass}, which is none of {class}"),
+        (["--layout", "x/{class}/*"], DataError, r"no image under .* matches the layout .*one of them is dog/0.png"),
+        (["--layout", "{owner}/*"], DataError, "the layout has no {class}"),
+        (["--exclude", "*.png"], DataError, "no images that are not excluded"),
+        (["--column", "patient=3"], ConfigError, "no column has the role 'patient'"),
+        (["--column", "label"], ConfigError, "write --column label=label"),
+        (["--root", "data"], DataError, "is no table"),
+    ],
+)
+def test_a_wrong_option_is_one_line(words: list[str], error: type, says: str) -> None:
+    photos("data/{c}/{i}.png")
+    with pytest.raises(error, match=says):
+        found("data", *words)
+    assert not Path("e.yaml").exists()
+
+
+def test_odd_names_stay_text_in_the_file() -> None:
+    names = ['a: "b" #c', "{x}, [y]"]
+    photos("da ta: #1/v 1/{o}/{c}/{i}.png", c=names, o=["no", "1e3"])
+    result = found("da ta: #1")
+    assert (list(result.images.classes), len(result.images)) == (names, len(expand("{o}{c}{i}")))
+
+
+def test_long_icons_are_kept_whole_and_check_says_what_a_crop_would_lose() -> None:
+    for i, path in enumerate(photos("data/{c}/{i}.png")):
+        icon = Image.new("RGB", (60, 20), "white")
+        icon.paste("red", (i, 2, i + 9, 12))
+        icon.save(path)
+    result = found("data")
+    assert result.experiment.model.fit == "squash" and "\nfit squash: 100 % of the images are long" in result.said
+    assert quorate.init("data")["model"]["fit"] == "squash"
+    assert "images are squashed to a square: nothing is cut off" in quorate.check("e.yaml").facts
+    assert "a centre crop cuts off 67 %" in str(quorate.check("e.yaml", model={"fit": "crop"}).warnings)
+
+
+def test_check_says_that_one_page_of_a_stack_counts() -> None:
+    for path in photos("data/{c}/{i}.tif"):
+        with Image.open(path) as image:
+            page = image.copy()
+        page.save(path, save_all=True, append_images=[page.rotate(90)])
+    found("data")
+    assert "TIFF stacks: only the first page is used" in str(quorate.check("e.yaml", model=TOY).warnings)
