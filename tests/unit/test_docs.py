@@ -12,14 +12,15 @@ import torch
 import yaml
 
 from quorate.infra.settings import PREFIX, Settings
+from quorate.infra.yaml_files import Document
 from quorate.orchestrator.cli.app import quorate
 from quorate.orchestrator.experiment import key_list, plugin_list
-from quorate.orchestrator.experiment.loader import normalised, plan, read_experiment
+from quorate.orchestrator.experiment.loader import parse_experiment, plan, read_experiment
 from quorate.orchestrator.experiment.parameters import parameters
 from quorate.orchestrator.experiment.plugin_list import FAMILIES
 from quorate.orchestrator.storage import run_folder
 from quorate.schemas.base import Choice
-from quorate.schemas.experiment import Experiment, SiteData
+from quorate.schemas.experiment import SiteData
 from quorate.schemas.messages import ALL
 from quorate.schemas.validation_errors import parse
 from quorate.workers.method import Method, Update
@@ -97,10 +98,7 @@ def test_the_pages_of_the_plugins_are_up_to_date() -> None:
 
 @pytest.mark.parametrize("page", word_counts(), ids=lambda page: page.name)
 def test_no_page_has_more_than_3000_words(page: Path) -> None:
-    count = word_counts()[page]
-    if page.name == "data.md" and count > 3000:
-        pytest.xfail("data.md is still to be split")
-    assert count <= 3000
+    assert word_counts()[page] <= 3000
 
 
 def test_the_documentation_has_at_most_35000_words() -> None:
@@ -200,7 +198,7 @@ def test_every_yaml_example_is_understood(page: Path) -> None:
     for block in blocks(page.read_text(), "yaml"):
         document = yaml.safe_load(block)
         if "method" in document:
-            plan(normalised(parse(Experiment, document, page.name)))
+            plan(parse_experiment(Document(document, page.name), page.parent))
         else:
             parse(SiteData, document, page.name)
 
