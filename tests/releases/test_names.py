@@ -1,7 +1,7 @@
 """The public names of earlier releases.
 
-names.txt has a module and its names on each line: all of the commits 4771cda and ba79307, and those of 2845863 that have
-an equivalent.
+names.txt has a module and its names on each line: all of the commits 4771cda and ba79307, and those of 2845863 that
+have an equivalent.
 """
 
 import importlib
