@@ -7,7 +7,7 @@ from pathlib import Path
 import click
 
 from benchmarks import machine, saved_results
-from benchmarks.photos import experiments, page, results
+from benchmarks.photos import experiments, page, plot, results
 from benchmarks.photos.runner import Numbers, Runner
 from quorate.infra import logs, settings
 from quorate.schemas.errors import QuorateError
@@ -41,6 +41,8 @@ def main(sets: Path, pacs: Path | None, wanted: tuple[str, ...], out: Path | Non
                 written.write_text(page.text(kept), encoding="utf-8")
         except QuorateError as e:
             raise click.UsageError(str(e)) from None
+    if recommended := results.newest("recommended", kept):
+        plot.draw(recommended, (out or page.PAGE.parent / "images") / "photos.png")
     click.echo(f"wrote {written}")
 
 

@@ -7,8 +7,6 @@ from itertools import product
 from pathlib import Path
 from typing import Any
 
-import torch
-
 import quorate
 from quorate.orchestrator.api.functions import read
 from quorate.orchestrator.experiment.plugin_list import FAMILIES
@@ -22,6 +20,9 @@ SEEDS, CONDITION_SEEDS = 5, 3
 LAST_ONLY = {"every": 0, "alone": False, "personal": False}
 CROWD = "100 owners"
 """The condition that takes so long that it has one seed."""
+
+PROMPT_VERSIONS = 5
+"""Rounds of a method whose steps pass through the text tower. Twenty take an hour on a CPU."""
 
 BACKBONE = "google/siglip-base-patch16-224"
 DOMAINS = ("art_painting", "cartoon", "photo", "sketch")
@@ -62,8 +63,10 @@ def methods(sets: Sequence[Path]) -> Iterator[Cell]:
     for name, (i, folder) in product(others, enumerate(sets)):
         changes: Changes = {"method": name, "evaluate": LAST_ONLY}
         method = plugins.load(FAMILIES["method"], Choice(name=name))
-        if (method.learns_words and not torch.cuda.is_available()) or (method.traits.needs_public and len(sets) == 1):
+        if method.traits.needs_public and len(sets) == 1:
             continue
+        if method.learns_words:
+            changes["rounds"] = {"versions": PROMPT_VERSIONS}
         if method.traits.needs_public:
             changes["public"] = {"name": "folder", "params": {"root": sets[i - 1]}}
         yield Cell(name, folder.name, read(_proposed(folder), None, changes))

@@ -42,12 +42,12 @@ ICONS = f"""\
 The examples `demo` (40 rounds) and `logistic` (20 rounds), with the bundled model. Means of {experiments.SEEDS} seeds.
 """
 
-METHODS = """\
+METHODS = f"""\
 ## All methods
 
 Only the word after `method:` changes. Seed 0, without `evaluate.personal`. A method that needs public images gets those
-of another set, which is a poor choice for distillation. `promptfl` is measured only on a GPU, because each of its steps
-passes through the text tower.
+of another set, which is a poor choice for distillation. `promptfl` has only
+{experiments.PROMPT_VERSIONS} rounds, because each of its steps passes through the text tower.
 """
 
 PAPER = """\
