@@ -1,10 +1,12 @@
 """Signs that data were read otherwise than their owner meant. `quorate init` and `quorate check` show them."""
 
+import json
 import os
 from collections.abc import Iterator
 from pathlib import Path
 
-from quorate.orchestrator.api.discovery.masks import find_masks
+from quorate.orchestrator.api.discovery.columns import divide_alike
+from quorate.orchestrator.api.discovery.masks import find_masks, masks_among
 from quorate.orchestrator.formatting import counted, path_text
 from quorate.workers.class_texts import join_quoted
 from quorate.workers.data.image_tables import MAYBE_MISSING
@@ -19,6 +21,7 @@ def data_warnings(images: Images, owners: Owners) -> list[str]:
         *_missing_values(images),
         *_never_trained(owners),
         *_no_shared_class(images),
+        *_classes_are_groups(images),
         *_masks(images),
     ]
 
@@ -51,18 +54,29 @@ def _classes(owner: Owner, part: Indices) -> list[str]:
     return [name for name, count in zip(owner.images.classes, counts, strict=True) if count]
 
 
-def _no_shared_class(images: Images) -> Iterator[str]:
-    """A warning if each class belongs to one owner, as when patients were taken for classes."""
+def share_no_class(images: Images) -> bool:
+    """Whether each class belongs to one of several owners, as when patients were taken for classes."""
     pairs = set(zip(images.clients or images.domains, images.labels.tolist(), strict=True))
     owners = {owner for owner, _ in pairs} - set(images.splits)
-    if images.objective == "single_label" and len(owners) > 1 and len(pairs) == len(images.classes):
+    return images.objective == "single_label" and len(owners) > 1 and len(pairs) == len(images.classes)
+
+
+def _no_shared_class(images: Images) -> Iterator[str]:
+    if share_no_class(images):
         hint = 'if the folders are classes with patients or parts in them, set `layout: "{class}/{group}/*"`'
         yield f"no two owners share a class ({hint})"
+
+
+def _classes_are_groups(images: Images) -> Iterator[str]:
+    """A warning if the classes seem to be patients, whose names would leave a site."""
+    if images.objective == "single_label" and images.groups and divide_alike(images.groups, images.labels.tolist()):
+        yield "each class is one patient or part, and class names leave a site (check the layout)"
 
 
 def _masks(images: Images) -> Iterator[str]:
     root = Path(os.path.commonpath({path.absolute().parent for path in images.paths}))
     paths = [path.absolute().relative_to(root).as_posix() for path in images.paths]
-    for pattern, masks in find_masks(root, paths).items():
-        example, hint = path_text(root / masks[0]), f'leave them out with `exclude: "{pattern}"` in data.params'
-        yield f"{counted(len(masks), 'image')} look like masks, such as {example} ({hint})"
+    if patterns := find_masks(root, paths):
+        masks = masks_among(paths, patterns)
+        hint = f"leave them out with `exclude: {json.dumps(patterns, ensure_ascii=False)}` in data.params"
+        yield f"{counted(len(masks), 'image')} look like masks, such as {path_text(root / masks[0])} ({hint})"

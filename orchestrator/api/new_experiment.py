@@ -9,6 +9,7 @@ from math import ceil
 from pathlib import Path
 from typing import Any
 
+from quorate.orchestrator.api.data_warnings import share_no_class
 from quorate.orchestrator.api.discovery.icons import (
     COLOURS,
     DARK,
@@ -88,7 +89,7 @@ class Proposal:
 def propose(images: Path, root: str, name: str, cache: Path, choices: Choices | None = None) -> Proposal:
     """An experiment for a folder or a table. root: that path as the file names it. Raises DataError, ConfigError."""
     readings = search(source := Path(os.path.abspath(images)), choices or Choices(), cache)
-    data, found = _read(readings[0], cache)
+    readings, data, found = _read_first(readings, cache)
     if len(found.classes) < FEWEST_CLASSES[found.objective]:
         raise DataError(f"{root} has a single class, {found.classes[0]!r}: a classifier needs two")
     data, owners, note = _with_owners(data, found)
@@ -118,20 +119,35 @@ def propose(images: Path, root: str, name: str, cache: Path, choices: Choices | 
 def propose_site(images: Path, root: str, cache: Path, choices: Choices | None = None) -> Proposal:
     """The same for the file of a site, which is one client. Raises DataError, ConfigError."""
     choices = choices or Choices()
-    best, *others = search(source := Path(os.path.abspath(images)), choices, cache)
-    best = _as_one_client(best, choices)
-    data, found = _read(best, cache)
+    readings = search(source := Path(os.path.abspath(images)), choices, cache)
+    readings, data, found = _read_first([_as_one_client(reading, choices) for reading in readings], cache)
+    if data.name == "folder" and not choices.layout and share_no_class(found):
+        raise DataError(
+            f"{root}: are {listed(found.classes, 2)} classes or patients? The names of classes leave the site",
+            hint="say what the folders mean, e.g. --layout '{class}/{group}/*' or --layout '{domain}/{class}/*'",
+        )
     owners = owners_of(found, data, seed=0, site="site")
     text = SITE_TEXT.format(data=_data_text(data, source, root), classes=_classes_text(found))
     if data.hold_out:
         text += f"  {_hold_out_text(data)}\n"
-    return Proposal(text, owners, found=summary([best, *others], found, owners, "this site"))
+    return Proposal(text, owners, found=summary(readings, found, owners, "this site"))
 
 
 def run_name(folder: Path) -> str:
     """The name of a folder, or of a table without its extension, as the name of an experiment."""
     name = folder.resolve().name if folder.is_dir() else folder.resolve().stem
     return re.sub(r"[^a-zA-Z0-9_.-]+", "-", name).strip("-_.")[:40] or "mine"
+
+
+def _read_first(readings: list[Reading], cache: Path) -> tuple[list[Reading], Data, Images]:
+    """Read the best reading, or the folders if a table with the same classes fails. Returns the readings from it on."""
+    try:
+        return readings, *_read(readings[0], cache)
+    except DataError as e:
+        best, *others = readings
+        if [r.name for r in readings[:2]] != ["csv", "folder"] or others[0].classes.keys() != best.classes.keys():
+            raise
+        return _read_first([others[0].changed({}, f"warning: a table is not used: {e}"), *others[1:]], cache)
 
 
 def _read(reading: Reading, cache: Path) -> tuple[Data, Images]:
@@ -153,7 +169,8 @@ def _with_owners(data: Data, images: Images) -> tuple[Data, Owners, str]:
         return data, owners, "as the data name them"
     partition, note = Choice(name="by_domain"), "each domain is an owner"
     if len({domain for owner in owners.clients.values() for domain in owner.domains}) == 1:
-        partition = Choice(name="dirichlet", params={"clients": SIMULATED_OWNERS})
+        units = len(set(images.groups)) + images.groups.count("") if images.groups else len(images)
+        partition = Choice(name="dirichlet", params={"clients": max(1, min(SIMULATED_OWNERS, units - 1))})
         note = "there is only one domain, so the owners are simulated"
     data = data.model_copy(update={"partition": partition})
     return data, owners_of(images, data, seed=0), note

@@ -66,7 +66,7 @@ def test_the_layout_is_found(template: str, layout: str | None, owners: int, gro
         assert {path for path in expected if "test" in str(path.relative_to(Path.cwd()))} == set(result.files("test"))
 
 
-@pytest.mark.parametrize("template", ["{c}/patient_{p}/{i}.png", "P{p}/{c}/{i}.png"])
+@pytest.mark.parametrize("template", ["{c}/patient_{p}/{i}.png", "P{p:03}/{c}/{i}.png"])
 def test_a_patient_is_on_one_side_and_with_one_owner(template: str) -> None:
     photos(f"data/{template}", p=range(20), i=range(2))
     places: dict[str, set] = {}
@@ -101,6 +101,8 @@ def test_owners_that_share_no_class_are_warned_of() -> None:
     photos("data/dog/{name}/{i}.png", name=["jones", "brown"])
     assert "warning: no two owners share a class" in found("data").said
     assert "{class}/{group}/*" in " ".join(quorate.check("e.yaml", model=TOY).warnings)
+    with pytest.raises(DataError, match=r"classes or patients\? The names of classes leave the site"):
+        run_init("data", "--site")
 
 
 def test_an_owner_with_one_more_level_is_not_lost() -> None:
@@ -150,6 +152,10 @@ def test_a_test_folder_beside_owners_is_held_out() -> None:
         ("{c}/{c}{i}.png", ["{c}/{c}{i}_mask.png"]),
         ("{c}/{c} ({i}).png", ["{c}/{c} ({i})_mask.png", "{c}/{c} (0)_mask_1.png"]),
         ("{c}/images/{i}.png", ["{c}/masks/{i}.png"]),
+        ("{c}/images/img_{i}.png", ["{c}/masks/mask_{i}.png"]),
+        ("{c}/{i}_image.png", ["{c}/{i}_mask.png"]),
+        ("{c}/{i}.png", ["{c}/mask_{i}.png"]),
+        ("{c}/IMD{i}.bmp", ["{c}/IMD{i}_lesion.bmp"]),
         ("{c}/Imgs/{i}.jpg", ["{c}/Imgs/{i}.png"]),
         ("bottle/{s}/{c}/{i}.png", ["bottle/ground_truth/{c}/{i}_mask.png"]),
         ("{s}/{c}/{i}.png", ["ground_truth/{c}/{i}_mask.png"]),
@@ -161,7 +167,7 @@ def test_masks_are_left_out(images: str, mask_files: list[str]) -> None:
         masks(f"data/{template}")
     result = found("data")
     assert (set(result.images.paths), result.images.classes) == (wanted, PETS)
-    assert "taken for masks and excluded" in result.said and "warning" not in result.said
+    assert "taken for masks" in result.said and "warning" not in result.said
 
 
 def test_check_warns_of_masks_and_its_cure_works() -> None:
@@ -169,7 +175,7 @@ def test_check_warns_of_masks_and_its_cure_works() -> None:
     masks("data/{c}/{i}_mask.png")
     experiment = {"data": {"params": {"root": "data"}}, "model": TOY, "method": "fedavg"}
     (warning,) = (text for text in quorate.check(experiment).warnings if "look like masks" in text)
-    assert warning.startswith("10 images") and '`exclude: "*_mask.*"`' in warning
+    assert warning.startswith("10 images") and '`exclude: ["*_mask.*"]`' in warning
     cured = quorate.check(experiment, data={"params": {"exclude": "*_mask.*"}})
     assert "left out (excluded): 10, such as cat/0_mask.png" in cured.facts and "masks" not in str(cured.warnings)
 
@@ -312,3 +318,42 @@ def test_check_says_that_one_page_of_a_stack_counts() -> None:
         page.save(path, save_all=True, append_images=[page.rotate(90)])
     found("data")
     assert "TIFF stacks: only the first page is used" in str(quorate.check("e.yaml", model=TOY).warnings)
+
+
+@pytest.mark.parametrize(
+    ("owners", "classes"),
+    [
+        (["amazon", "dslr"], ["camera", "printer", "scanner"]),
+        (["berlin", "paris"], ["east", "north", "south"]),
+        (["berlin", "paris"], [f"part_{i}" for i in range(6)]),
+        (["a", "b"], ["photos", "scans"]),
+        (["lot1", "lot2", "lot3"], PETS),
+        ([f"o{i:02}" for i in range(24)], PETS),
+        (["."], [f"P{i}" for i in range(6)]),
+        (["."], ["car", "test", "train"]),
+    ],
+)
+def test_the_usual_folders_are_read_as_they_are_whatever_their_names_suggest(owners: list, classes: list) -> None:
+    photos("data/{o}/{c}/{i}.png", o=owners, c=classes)
+    texts("data/metadata.jsonl", '{{"author": "x"}}')
+    result = found("data")
+    assert result.images.classes == tuple(classes) and list(result.params) == ["root"]
+    assert owners == ["."] or list(result.owners.clients) == [f"{owner}-0" for owner in owners]
+
+
+def test_many_long_numbers_above_the_classes_are_patients() -> None:
+    photos("data/102{p:02}/{c}/{i}.png", p=range(21), c=[0, 1])
+    assert found("data").params["layout"] == ["{group}/{class}/*"]
+
+
+def test_real_images_with_the_extension_of_the_masks_are_kept() -> None:
+    wanted = photos("data/{c}/{i}.jpg") + photos("data/rare/{i}.png") + photos("data/cat/extra.png")
+    masks("data/{c}/{i}.png")
+    assert set(found("data").images.paths) == {path.absolute() for path in wanted}
+
+
+def test_classes_at_uneven_depths_get_readings_that_lose_nothing() -> None:
+    photos("data/ok/{i}.png", i=range(20))
+    photos("data/defect/{c}/{i}.png", c=["crack", "dent"])
+    said = found("data").said
+    assert "classes defect, ok): --layout '{class}/**'" in said and "crack, dent, ok): --layout '**/{class}/*'" in said

@@ -1,6 +1,7 @@
 """`quorate init` on tables of labels as people keep them, and on the forms of Hugging Face."""
 
 import json
+import shutil
 from pathlib import Path
 
 import pytest
@@ -207,3 +208,64 @@ def test_the_forms_of_hugging_face(form: str) -> None:
         packed.to_parquet("packed/train.parquet") if form == "parquet" else packed.save_to_disk("packed")
     result = found("data" if form in ("csv", "jsonl") else "packed")
     assert result.experiment.data.name == "huggingface" and result.images.class_counts().tolist() == [5, 5]
+
+
+@pytest.mark.parametrize("source", ["data", "data/train.csv"])
+def test_the_labels_for_training_do_not_go_to_test_images_of_the_same_names(source: str) -> None:
+    expected = _pets("data/train/{n}{i}.jpg")
+    _pets("data/test/{n}{i}.jpg")
+    table("data/train.csv", "id,sex,target", "0{i},f,cat", "1{i},f,dog")
+    table("data/test.csv", "id,sex", "0{i},f", "1{i},m")
+    result = found(source)
+    assert result.labels() == expected and "left out (outside the layout): 10, such as test/00.jpg" in result.said
+
+
+def test_ids_that_fit_two_folders_equally_are_a_question_unless_the_files_are_the_same() -> None:
+    expected = _pets("data/jpg1/s{n}{i}.jpg")
+    table("data/labels.csv", "id,label", "s0{i},cat", "s1{i},dog")
+    shutil.copytree("data/jpg1", "data/jpg2")
+    assert found("data").labels() == expected
+    _pets("data/jpg2/s{n}{i}.jpg")
+    with pytest.raises(DataError, match=r"jpg2/s00.jpg \(--layout 'jpg1/\*' or --layout 'jpg2/\*'"):
+        found("data")
+    assert found("data", "--layout", "jpg1/*").labels() == expected
+
+
+def test_a_row_number_is_not_taken_for_the_image() -> None:
+    expected = _pets("data/{n}{i}.jpg")
+    table("data/labels.csv", "case_id,image,label", "1{i},0{i},cat", "0{i},1{i},dog")
+    assert found("data").labels() == expected
+    table("data/labels.csv", "a,b,label", "1{i},0{i},cat", "0{i},1{i},dog")
+    with pytest.raises(DataError, match=r"which column names the images\? \(--column path=a or --column path=b"):
+        found("data")
+
+
+def test_the_patient_is_the_group_and_not_a_body_part() -> None:
+    photos("data/{p}{i}.jpg")
+    table(
+        "data/labels.csv",
+        "file,label,part,patient_id",
+        "{a}{i}.jpg,cat,x{i},{a}",
+        "{b}{i}.jpg,dog,x{i},{b}",
+        a=[1, 2, 3],
+        b=[4, 5, 6],
+    )
+    texts("data/{s}_list.txt", "10.jpg", s=["train_val", "test"])
+    texts("data/test_loss.txt", "0.5")
+    result = found("data")
+    assert result.params["columns"]["group"] == "patient_id"
+    assert "not used as a split: test_list.txt, train_val_list.txt" in result.said
+
+
+@pytest.mark.parametrize(
+    ("header", "rows", "says"),
+    [
+        ("file,category", ["{c}/{i}.jpg,kind{i}"], "another reading"),
+        ("file,label,split", ["{c}/{i}.jpg,{c},train", "cat/0.jpg,cat,test"], "warning: a table is not used"),
+    ],
+)
+def test_class_folders_beat_a_doubtful_or_broken_table(header: str, rows: list[str], says: str) -> None:
+    photos("data/{c}/{i}.jpg")
+    table("data/meta.csv", header, *rows)
+    result = found("data")
+    assert (result.experiment.data.name, result.images.classes) == ("folder", PETS) and says in result.said

@@ -10,9 +10,11 @@ from PIL import Image
 import quorate
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import DataError, PluginError
+from quorate.schemas.experiment import Data
 from quorate.schemas.names import separator_variants
 from quorate.workers.data.images import Images
 from quorate.workers.data.path_patterns import Exclusions, PathPattern
+from quorate.workers.data.run_split import Splitter
 from quorate.workers.plugins import load
 from tests.dicom_files import dicom
 from tests.support.layouts import expand, found, photos, table, texts
@@ -122,7 +124,11 @@ def test_one_patient_id_for_all_files_of_an_owner_is_not_used() -> None:
     _scans("data/berlin/{c}/{p}{i}.dcm", "{p}")
     _scans("data/paris/{c}/{i}.dcm", "anonymous")
     result = found("data")
-    assert len(set(result.images.groups)) == 6 + 10 and "warning: all DICOM files of an owner have one" in result.said
+    assert (
+        len(set(result.images.groups)) == 6 + 1
+        and result.images.groups.count("") == 10
+        and "warning: all DICOM files of an owner have one" in result.said
+    )
 
 
 def test_check_suggests_a_column_of_patients_and_a_column_called_group_is_not_used_unasked() -> None:
@@ -151,7 +157,6 @@ def test_check_suggests_a_column_of_patients_and_a_column_called_group_is_not_us
         ("a/0.png\na/1.png cat\n", {"header": False}, "row 1: 1 cells for 2 columns"),
         ("a/0.png cat\na/1.png oak tree\n", {"header": False}, "row 2: 3 cells for 2 columns"),
         ("path,label\na/0.png,cat\n", {"columns": {"group": "patient"}}, "no column 'patient'"),
-        ("path,label,p\na/0.png,cat,\n", {"columns": {"group": "p"}}, "row 2: no group"),
     ],
 )
 def test_what_is_wrong_with_a_table_is_named(text: str, params: dict, says: str) -> None:
@@ -196,3 +201,37 @@ def test_check_and_a_run_warn_of_copies_in_a_given_split(capsys: pytest.CaptureF
     assert "trained on and tested on: 10 images" in warnings and "in two classes: 1 picture" in warnings
     quorate.run(experiment, rounds=rounds)
     assert "10 of the test images have a copy in training" in " ".join(capsys.readouterr().err.split())
+
+
+def test_folders_of_studies_are_joined_by_their_patient() -> None:
+    _scans("data/{c}/1.2.840.{c}.{p}.{i}/IM0", "{c}{p}")
+    images = read("folder", root="data", layout=["{class}/{group}/*"])
+    pairs = {
+        (group, path.parent.name.rpartition(".")[0]) for group, path in zip(images.groups, images.paths, strict=True)
+    }
+    assert len(pairs) == len(set(images.groups)) == 12
+
+
+def test_folders_that_dicom_shows_to_be_patients_are_no_classes() -> None:
+    _scans("data/{c}/{c}{o}/IM{i}", "{c}{o}")
+    assert found("data").params["layout"] == ["{class}/{group}/*"]
+    with pytest.raises(DataError, match="name no classes"):
+        found("data/cat")
+
+
+def test_an_image_without_a_group_stands_alone_with_a_warning() -> None:
+    photos("{i}.png")
+    texts("t.csv", "path,label,p\n0.png,cat,7\n1.png,cat,7.0\n2.png,dog,\n3.png,dog,nan\n")
+    images = read("csv", file="t.csv", columns={"group": "p"})
+    assert images.groups == ("7", "7", "", "") and images.warnings[0].startswith("2 of the images have no group")
+
+
+def test_a_run_that_began_when_dicom_was_skipped_keeps_its_split() -> None:
+    for path in photos("data/{c}/{i}.png", i=range(12)):
+        shutil.copy(path, path.with_stem(f"copy{path.stem}"))
+    splitter = Splitter(Data(params={"root": "data"}), seed=0)
+    record, _ = splitter.decide(read("folder", root="data"))
+    before = splitter.owners(read("folder", root="data"), record).clients["client-0"].parts
+    _scans("data/{c}/{p}{i}.dcm", "{p}")
+    after = splitter.owners(read("folder", root="data"), record).clients["client-0"].parts
+    assert (after.train.tolist(), after.test.tolist()) == (before.train.tolist(), before.test.tolist())

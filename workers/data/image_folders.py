@@ -28,6 +28,7 @@ from quorate.workers.data.other_sources import refuse_other_source
 from quorate.workers.data.part_names import part_named as part_named  # noqa: PLC0414  plugins import it from here
 from quorate.workers.data.path_patterns import Exclusions
 from quorate.workers.data.patients import with_patients
+from quorate.workers.data.train_test_split import complete_split
 
 LAYOUT = "use <root>/<domain>/<class>/<file>, or describe the folders in data.params.layout; `quorate init` finds it"
 
@@ -71,7 +72,9 @@ def read_folders(
         _refuse_unexpected(root, listed, expected)
     images = build_images(*check_files(listed, root, on_unreadable))
     images = with_patients(replace(images, ignored=listing.ignored, notes=listing.notes, splits=listing.splits))
-    return with_split(images, listing.parts)
+    if layout or split_lists:
+        return with_split(images, listing.parts)
+    return complete_split(images, listing.parts) if listing.parts else images
 
 
 def list_class_folders(

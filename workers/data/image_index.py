@@ -1,8 +1,10 @@
 """Finds the image that a table or a list means by an id, a bare name, or a path from another machine."""
 
+import filecmp
 import re
 from collections import defaultdict
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
 from pathlib import Path
 from urllib.parse import unquote
 
@@ -17,10 +19,13 @@ _UPLOAD_PREFIX = re.compile(r"[0-9a-f]{8}-")
 
 
 class ImageIndex:
-    """The images under a root by name. images: their relative paths, each with the fields that a layout gives it."""
+    """The images under a root by name. images: their relative paths, each with the fields that a layout gives it.
 
-    def __init__(self, root: Path, images: Mapping[str, Fields]) -> None:
-        self.root, self.images = root, images
+    outside: the images there that the layout does not match.
+    """
+
+    def __init__(self, root: Path, images: Mapping[str, Fields], outside: Sequence[str] = ()) -> None:
+        self.root, self.images, self.outside = root, images, outside
         self._by_key: dict[str, list[str]] = defaultdict(list)
         for path in images:
             for key in _keys(path.rpartition("/")[2]):
@@ -43,12 +48,19 @@ class ImageIndex:
         *folders, name = re.split(r"[/\\]|\?d=", text)
         named = next((self._by_key[key] for key in _spellings(name) if key in self._by_key), [])
         found = [path for path in named if _agree(self.images[path], known)]
+        if not folders and len(found) == 2 and self._are_same(*found):  # some downloads hold each folder twice
+            return found[:1]
         if not (folders and found):
             return found
         shared = [_shared_folders(folders, path) for path in found]
         if not max(shared) and reading(folders[-1]) in self._folders:
             return []  # its folder is here without it, so a file of this name elsewhere is another image
         return [path for path, count in zip(found, shared, strict=True) if count == max(shared)]
+
+    def _are_same(self, one: str, other: str) -> bool:
+        with suppress(OSError):
+            return filecmp.cmp(self.root / one, self.root / other, shallow=False)
+        return False
 
 
 def _keys(name: str) -> set[str]:

@@ -99,7 +99,9 @@ def read_table(
 
 def index_images(root: Path, layout: Sequence[str] = (), exclude: Sequence[str] = ()) -> ImageIndex:
     """The images under a root that match a layout, or all. Raises DataError."""
-    return ImageIndex(root, match_layout(list_files(root, exclude), layout))
+    tree = list_files(root, exclude)
+    matched = match_layout(tree, layout)
+    return ImageIndex(root, matched, outside=[path for path in tree.images if path not in matched])
 
 
 def _refuse_unlike(tables: Sequence[ImageTable]) -> None:
@@ -137,12 +139,15 @@ def _with_notes(images: Images, tables: Sequence[ImageTable], index: ImageIndex 
     if index:
         listed = {*images.paths, *images.skipped}
         notes += left_out([path for path in index.images if index.root / path not in listed], "not in the table")
+        notes += left_out(index.outside, "outside the layout")
     warnings = [
         f"the column {name!r} seems to name a patient, part or video, whose images may now be both trained and tested "
         f"on (keep them together with `columns: {{group: {name}}}`)"
         for name in tables[0].ignored
         if is_group_name(name) and not images.groups
     ]
+    if "group" in tables[0].places and (alone := images.groups.count("") if images.groups else len(images)):
+        warnings = [f"{alone:,} of the images have no group, so each is split on its own (fill in the column)"]
     return replace(images, notes=(*notes, *images.notes), warnings=(*images.warnings, *warnings[:1]))
 
 
@@ -179,7 +184,8 @@ def _rows(
                     hint = "with one_hot, each row needs exactly one"
                     raise DataError(f"{at}{len(texts)} of the label_columns have a 1", hint=hint)
                 if (texts is None or one_hot) and str(image.path) in seen:
-                    raise DataError(f"{at}{image.path} is listed twice")
+                    hint = "keep one row for it, or name the column as `labels` if it has several"
+                    raise DataError(f"{at}{image.path} is listed twice", hint=hint)
             except DataError:
                 with problems.collecting():
                     raise
@@ -248,8 +254,10 @@ def _refuse_truncated(listed: Sequence[ListedImage], table: ImageTable) -> None:
 
 def parse_cell(column: str, text: str, at: str) -> Any:
     """The checked value of a cell in one of the COLUMNS. at: the beginning of an error message. Raises DataError."""
+    if column == "group" and (not text or text in MISSING):
+        return ""
     if not text:
-        raise DataError(f"{at}no {column}")
+        raise DataError(f"{at}no {column}", hint="fill it in, or leave the row out")
     if text in MISSING and column != "path":
         raise DataError(f"{at}no {column}: {text} stands for a missing value", hint="fill it in, or leave the row out")
     if column == "path" and len(text) <= 256 and text.isprintable():

@@ -144,17 +144,10 @@ def build_images(listed: Sequence[ListedImage], skipped: Sequence[Path] = ()) ->
         classes=classes,
         clients=tuple(clients[image.client] for image in listed if image.client is not None),
         parts=tuple(image.part for image in listed if image.part is not None),
-        groups=group_names([image.group for image in listed], [image.path for image in listed]),
+        groups=tuple(reading(image.group) for image in listed) if any(image.group for image in listed) else (),
         skipped=tuple(skipped),
         names=tuple(image.name for image in listed) if all(image.name for image in listed) else (),
     )
-
-
-def group_names(groups: Sequence[str], paths: Sequence[Path]) -> tuple[str, ...]:
-    """The group of each image, in one spelling; none if all are empty. An image without a group is one of its own."""
-    if not any(groups):
-        return ()
-    return tuple(reading(group) or "/".join(path.parts[-3:]) for group, path in zip(groups, paths, strict=True))
 
 
 def spellings(kind: str, names: Iterable[str]) -> dict[str, str]:

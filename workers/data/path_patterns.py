@@ -5,6 +5,7 @@
 
 import re
 from collections.abc import Iterable, Mapping
+from itertools import accumulate
 from typing import Annotated
 from unicodedata import normalize
 
@@ -89,14 +90,25 @@ def first_match(patterns: Iterable[PathPattern], path: str) -> Fields | None:
 
 
 class Exclusions:
-    """Files and folders to leave out. As in .gitignore, a pattern without a slash matches a name at any depth."""
+    """Files and folders to leave out.
+
+    As in .gitignore, a pattern without a slash matches a name at any depth, and one that begins with `!` makes an
+    exception, but not within an excluded folder.
+    """
 
     def __init__(self, patterns: Iterable[str]) -> None:
-        texts = (text.replace("\\", "/").rstrip("/") for text in patterns)
-        self._patterns = [PathPattern(text if "/" in text else f"**/{text}") for text in texts]
+        self._excluded, self._kept = list[PathPattern](), list[PathPattern]()
+        for pattern in patterns:
+            text = pattern.removeprefix("!").replace("\\", "/").rstrip("/")
+            own = self._kept if pattern.startswith("!") else self._excluded
+            own.append(PathPattern(text if "/" in text else f"**/{text}"))
 
     def __contains__(self, path: str) -> bool:
-        return bool(self._patterns) and first_match(self._patterns, path) is not None
+        return first_match(self._excluded, path) is not None and first_match(self._kept, path) is None
+
+    def covers(self, path: str) -> bool:
+        """Whether a path or one of its folders is excluded."""
+        return any(above in self for above in accumulate(path.split("/"), "{}/{}".format))
 
 
 def with_fields(image: ListedImage, fields: Fields) -> ListedImage:

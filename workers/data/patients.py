@@ -6,8 +6,10 @@ from dataclasses import replace
 from pathlib import Path
 
 from quorate.schemas.errors import DataError
+from quorate.schemas.names import reading
 from quorate.workers.data import image_files
-from quorate.workers.data.images import Images, group_names
+from quorate.workers.data.disjoint_sets import DisjointSets
+from quorate.workers.data.images import Images
 
 NEVER_DICOM = frozenset({".png", ".jpg", ".jpeg", ".webp", ".bmp", ".gif", ".tif", ".tiff", ".avif", ".heic"})
 """Files that are not opened to look for an id."""
@@ -19,27 +21,27 @@ PLACEHOLDER = (
 
 
 def with_patients(images: Images) -> Images:
-    """The images with the patient of each DICOM file as its group, unless they have groups."""
-    if images.groups:
-        return images
-    patients = [_patient(path) for path in images.paths]
-    owners = images.clients or images.domains
+    """The images with the DICOM files of each patient in one group. Given groups, such as studies, are joined."""
+    patients, owners = [reading(patient_of(path)) for path in images.paths], images.clients or images.domains
     by_owner: dict[str, list[str]] = defaultdict(list)
     for owner, patient in zip(owners, patients, strict=True):
         by_owner[owner] += [patient] if patient else []
     # Tools that anonymise often write the same id into every file.
     anonymous = {owner for owner, ids in by_owner.items() if len(ids) > len(set(ids)) == 1}
     patients = ["" if owner in anonymous else patient for owner, patient in zip(owners, patients, strict=True)]
-    notes = [f"DICOM's patient id is the group: {len(set(patients) - {''}):,} patients"] if any(patients) else []
-    return replace(
-        images,
-        groups=group_names(patients, images.paths),
-        notes=(*images.notes, *notes),
-        warnings=(*images.warnings, *([PLACEHOLDER] if anonymous else [])),
-    )
+    if anonymous and not images.groups:
+        images = replace(images, warnings=(*images.warnings, PLACEHOLDER))
+    if not any(patients):
+        return images
+    pairs = list(zip(patients, images.groups or patients, strict=True))
+    joined = DisjointSets(pair for pair in pairs if all(pair))
+    note = f"DICOM's patient ids keep the images of {len(set(patients) - {''}):,} patients together"
+    groups = tuple(joined.root(patient or group) for patient, group in pairs)
+    return replace(images, groups=groups, notes=(*images.notes, note))
 
 
-def _patient(path: Path) -> str:
+def patient_of(path: Path) -> str:
+    """The patient id of a DICOM file; empty for any other file."""
     if path.suffix.lower() not in NEVER_DICOM:
         with suppress(DataError):  # the task that needs the image reports it
             return image_files.patient_id(path)

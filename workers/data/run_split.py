@@ -54,8 +54,8 @@ class Splitter:
         if record is None:
             return owners_of(images, self.data, seed=self.seed, site=self.site)
         images = recorded_images(with_contents(images), record)
-        if images.groups and not record.keeps_groups:
-            images = replace(images, is_pinned=True)
+        if images.groups and not record.keeps_groups:  # an earlier release made it, which could not read DICOM
+            images = replace(images, is_pinned=True, groups=images.groups if any(images.groups) else ())
         return as_recorded(self.owners(images, None), record)
 
 

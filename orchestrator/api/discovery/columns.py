@@ -24,6 +24,11 @@ ROLE_NAMES = {
     "domain": re.compile("domain"),
 }
 
+PERSON = re.compile("pat|subject|person|mrn|pid", re.IGNORECASE)
+
+FEWEST_GROUPS = 8
+"""With fewer values, a column such as `part` names kinds, not pieces."""
+
 MOST_OPTIONS = 6
 
 
@@ -35,7 +40,7 @@ class Columns:
         self.roles = {"path": sheet.path} | {role: sheet.index_of(name) for role, name in chosen.items() if name}
         for role in (*ROLE_NAMES, "group"):
             if role not in chosen and (fitting := [i for i in self._free if self._fits(role, i)]):
-                self.roles[role] = min(fitting, key=self._distinct)  # a patient has several studies
+                self.roles[role] = min(fitting, key=self._preference)
         if self.target is None:
             self.roles |= self._guess_target()
 
@@ -87,10 +92,19 @@ class Columns:
         """The option that makes a column the labels, with some of its values."""
         return f"--column {shlex.quote(f'label={self.sheet.header[column]}')} ({self.sheet.examples(column)})"
 
-    def question(self) -> DataError:
-        """Asks which column has the labels."""
+    def is_like(self, other: "Columns") -> bool:
+        """Whether one set of parameters reads both tables."""
+        is_same_place = self.roles == other.roles and len(self.sheet.header) == len(other.sheet.header)
+        return is_same_place or (self.params() == other.params() and self.roles.keys() == other.roles.keys())
+
+    def question(self) -> DataError | None:
+        """Asks which column has the images or the labels, if that is not known."""
+        sheet = self.sheet
+        if sheet.rival is not None:
+            hint = " or ".join(f"--column {shlex.quote(f'path={sheet.header[i]}')}" for i in (sheet.path, sheet.rival))
+            return DataError(f"{sheet.file}: which column names the images?", hint=hint)
         hint = " or ".join(map(self.option, self.candidates[:MOST_OPTIONS])) or "it needs two different labels"
-        return DataError(f"{self.sheet.file}: which column has the classes?", hint=hint)
+        return None if self.labels else DataError(f"{sheet.file}: which column has the classes?", hint=hint)
 
     @property
     def _free(self) -> list[int]:
@@ -105,10 +119,15 @@ class Columns:
     def _distinct(self, column: int) -> int:
         return len(set(self.sheet.values(column)))
 
+    def _preference(self, column: int) -> tuple[bool, int]:
+        """A person comes first, and then the column with fewer values, because a lot has several parts."""
+        return not PERSON.search(self.sheet.header[column]), self._distinct(column)
+
     def _fits(self, role: str, column: int) -> bool:
         name, values = plain(self.sheet.header[column]), set(self.sheet.values(column))
         if role == "group":
-            return is_group_name(name) and 2 < len(values) < len(self.sheet.rows)
+            fewest = 3 if PERSON.search(name) else FEWEST_GROUPS
+            return is_group_name(name) and fewest <= len(values) < len(self.sheet.rows)
         is_named = bool(ROLE_NAMES[role].fullmatch(name))
         if role == "split":
             return all(map(part_named, values)) and (is_named or len(values) > 1)
@@ -120,7 +139,7 @@ class Columns:
         captions = [i for i in self._free if plain(self.sheet.header[i]) in CAPTION_NAMES]
         if captions and not ranks:
             return {"caption": captions[0]}
-        if not ranks and (len(self.candidates) != 1 or self._flag_columns):
+        if not ranks and (len(self._free) != 1 or not self.candidates):
             return {}
         column = min(ranks, key=ranks.__getitem__) if ranks else self.candidates[0]
         return {"labels": column} if self._has_several_labels(column) else {"label": self._in_words(column)}
@@ -148,6 +167,6 @@ def label_rank(name: str) -> tuple[int, int] | None:
     return (len(words), ranks[0]) if ranks else None
 
 
-def divide_alike(one: Sequence[str], other: Sequence[str]) -> bool:
+def divide_alike(one: Sequence[object], other: Sequence[object]) -> bool:
     """Whether two lists of names differ only in what they call things."""
     return len(set(one)) == len(set(other)) == len(set(zip(one, other, strict=True)))

@@ -1,11 +1,13 @@
 """Readings in which folders or file names give the classes."""
 
+import os
 import re
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
-from pathlib import Path
+from pathlib import Path, PurePosixPath
 
+from quorate.orchestrator.api.discovery.columns import divide_alike
 from quorate.orchestrator.api.discovery.levels import Level, layout_of, levels_of, role
 from quorate.orchestrator.api.discovery.reading import Reading
 from quorate.schemas.errors import DataError
@@ -13,7 +15,7 @@ from quorate.workers.data.file_tree import FileTree
 from quorate.workers.data.image_folders import list_class_folders
 from quorate.workers.data.layouts import Listing, list_layout, match_layout
 from quorate.workers.data.part_names import part_named
-from quorate.workers.data.path_patterns import PathPattern
+from quorate.workers.data.path_patterns import PathPattern, literal
 
 NAME_PATTERNS = (
     "{class}_*",
@@ -32,8 +34,11 @@ ILLUSTRATIONS = re.compile(
 SMALL_SHARE = 0.05
 """A smaller share of all images is taken for illustrations, not for the data."""
 
-FEW_NAMES = 4
-"""Up to this number, folders like `part1` may be classes."""
+PER_PARENT = 3
+"""From this number on, numbered folders that occur under one name only are patients or parts."""
+
+LOST = 0.2
+"""If a layout leaves out more than this share of the images, those that take all depths are shown too."""
 
 
 def folder_readings(tree: FileTree) -> list[Reading]:
@@ -45,7 +50,18 @@ def folder_readings(tree: FileTree) -> list[Reading]:
     for path in paths:
         by_depth[path.count("/")].append(path)
     sets = [own for own in by_depth.values() if len(own) >= SMALL_SHARE * len(paths)]
-    return [_widened(reading_of(tree, [text], score), tree) for own in sets for text, score in _layouts(own)]
+    layouts = (layout for own in sets for layout in _layouts(levels_of(tree.root, own), own))
+    return [_widened(reading_of(tree, [text], score), tree) for text, score in layouts]
+
+
+def readings_of_all_depths(best: Reading, tree: FileTree) -> list[Reading]:
+    """Readings for classes at uneven depths, such as `ok/` beside `defect/crack/`, if the best one loses many."""
+    if best.images >= (1 - LOST) * len(tree.images) or "{split}" in str(best.option):
+        return []
+    wrapper = os.path.commonpath([PurePosixPath(path).parent for path in tree.images])
+    texts = (f"{literal(wrapper)}/{text}".removeprefix("/") for text in ("{class}/**", "**/{class}/*"))
+    found = (reading_of(tree, [text]) for text in texts if any(map(PathPattern(text).match, tree.images)))
+    return [reading for reading in found if reading.images > best.images and not any(map(part_named, reading.classes))]
 
 
 def reading_of(tree: FileTree, layout: Sequence[str], score: float = 0.0) -> Reading:
@@ -80,41 +96,42 @@ def _labels(listing: Listing) -> dict[Path, str]:
     return {image.path: image.label for image in listing.images}
 
 
-def _layouts(paths: Sequence[str]) -> Iterator[tuple[str, float]]:
+def _layouts(levels: Sequence[Level], paths: Sequence[str]) -> Iterator[tuple[str, float]]:
     """Layouts for paths that are equally deep, with their scores: one for each place where the class may be."""
-    levels = levels_of(paths)
     free = {i: level for i, level in enumerate(levels) if level.pattern is None}
     for i, level in free.items():
-        if level.names_groups and len(level.distinct) > FEW_NAMES:
+        if level.names_groups:
             continue
-        roles = {j: role(other, level if j > i else None) for j, other in free.items()} | {i: "class"}
+        roles = {j: role(other, level) for j, other in free.items()} | {i: "class"}
         score = _class_score(level, [other for j, other in free.items() if j < i]) + (i - max(free)) / 10
         yield layout_of(levels, roles), score
-        for j in (j for j in free if roles[j] == "owner" and free[j].is_numbered and not free[j].names_owners):
+        for j in (j for j in free if roles[j] == "owner" and free[j].has_digits and not free[j].names_owners):
             yield layout_of(levels, roles | {j: "group"}), score - 0.05
     if named := _class_in_name(paths):
-        pattern, level = named
-        if not any(other.is_nested_in(level) and level.is_nested_in(other) for other in free.values()):
+        pattern, words = named
+        if not any(divide_alike(other.names, words) for other in free.values()):
             yield layout_of(levels, {j: role(other, None) for j, other in free.items()}, pattern), -0.5 * bool(free)
 
 
 def _class_score(level: Level, above: Sequence[Level]) -> float:
     """How much a level looks like classes. above: the free levels above it."""
-    per_parent = len(level.distinct) / len(above[-1].distinct) if above else 0
-    is_unshared = bool(above) and level.is_nested_in(above[-1]) and (level.is_numbered or per_parent >= FEW_NAMES)
-    return -3.0 * level.names_owners - 3.0 * level.names_groups - 2.0 * is_unshared
+    is_unshared = any(
+        level.is_nested_in(other.names) and len(level.distinct) >= PER_PARENT * len(other.distinct) for other in above
+    )
+    are_groups = is_unshared and (level.has_digits or level.has_small_folders)
+    return -3.0 * level.names_owners - 2.0 * are_groups - ("test" in map(part_named, level.distinct))
 
 
-def _class_in_name(paths: Sequence[str]) -> tuple[str, Level] | None:
-    """The pattern by which nearly all file names begin or end with one of a few words, and these words."""
+def _class_in_name(paths: Sequence[str]) -> tuple[str, list[str]] | None:
+    """The pattern by which nearly all file names begin or end with one of a few words, and the word of each."""
     names = [path.rpartition("/")[2] for path in paths]
     for text in NAME_PATTERNS:
         pattern = PathPattern(text)
-        level = Level([(pattern.match(name) or {}).get("class", "") for name in names], [])
-        words = level.distinct - {""}
-        is_few = 2 <= len(words) <= len(names) / 3 and level.names.count("") <= SMALL_SHARE * len(names)
-        if is_few and all(re.fullmatch(r"[^\W\d_][\D]*[^\W\d_]", w) and not CAMERA_NAMES.fullmatch(w) for w in words):
-            return text, level
+        found = [(pattern.match(name) or {}).get("class", "") for name in names]
+        words = set(found) - {""}
+        is_few = 2 <= len(words) <= len(names) / 3 and found.count("") <= SMALL_SHARE * len(names)
+        if is_few and all(re.fullmatch(r"[^\W\d_]\D*[^\W\d_]", w) and not CAMERA_NAMES.fullmatch(w) for w in words):
+            return text, found
     return None
 
 

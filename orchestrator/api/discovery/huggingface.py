@@ -23,9 +23,8 @@ def is_huggingface(tree: FileTree) -> bool:
     if not tree.images:
         return any(map(PACKED.fullmatch, tree.others))
     files = [tree.root / path for path in tree.others if METADATA.fullmatch(path)]
-    if files and all(file.suffix == ".csv" for file in files):
-        return find_spec("datasets") is not None and all(map(_has_file_names, files))
-    return bool(files)
+    is_readable = find_spec("datasets") is not None or any(file.suffix != ".csv" for file in files)
+    return bool(files) and is_readable and all(file.suffix == ".parquet" or _has_file_names(file) for file in files)
 
 
 def huggingface_reading(tree: FileTree, choices: Choices, cache: Path) -> Reading:
@@ -59,6 +58,6 @@ def _target(types: dict[str, str], folder: Path) -> dict[str, str]:
 def _has_file_names(file: Path) -> bool:
     try:
         with file.open("rb") as table:
-            return b"file_name" in table.readline(65_536).replace(b'"', b"").strip().split(b",")
+            return bool(re.search(rb'(^|[,"])file_name([,"]|\s*$)', table.readline(65_536)))
     except OSError:
         return False

@@ -3,10 +3,15 @@
 from dataclasses import replace
 from pathlib import Path
 
-from quorate.orchestrator.api.discovery.folders import folder_readings, reading_of, without_usual_layout
+from quorate.orchestrator.api.discovery.folders import (
+    folder_readings,
+    reading_of,
+    readings_of_all_depths,
+    without_usual_layout,
+)
 from quorate.orchestrator.api.discovery.given_table import images_folder, table_reading
 from quorate.orchestrator.api.discovery.huggingface import huggingface_reading, is_huggingface
-from quorate.orchestrator.api.discovery.masks import find_masks
+from quorate.orchestrator.api.discovery.masks import find_masks, masks_among
 from quorate.orchestrator.api.discovery.reading import Choices, Reading
 from quorate.orchestrator.api.discovery.split_lists import with_lists
 from quorate.orchestrator.api.discovery.tables import TableSearch
@@ -37,17 +42,23 @@ def search(source: Path, choices: Choices, cache: Path) -> list[Reading]:
     if not (is_table or choices.layout) and is_huggingface(tree):
         return [huggingface_reading(tree, choices, cache)]
     masks = find_masks(tree.root, tree.images)
-    excluded = {path for paths in masks.values() for path in paths}
+    excluded = set(masks_among(tree.images, masks))
     tree = replace(tree, images=[path for path in tree.images if path not in excluded])
-    best, *others = [table_reading(source, tree, choices)] if is_table else _in_folder(tree, choices)
-    if best.question:
-        raise best.question
-    if "root" in best.params and (masks or choices.exclude):
-        notes = (f"taken for masks and excluded: {pattern}" for pattern in masks)
-        best = best.changed({"exclude": [*choices.exclude, *masks]}, *notes)
-    if best.name == "folder":
-        best = with_lists(best, tree) if choices.layout else without_usual_layout(with_lists(best, tree))
-    return [_with_one_spelling(best), *others[:MOST_OTHERS]]
+    found = [table_reading(source, tree, choices)] if is_table else _in_folder(tree, choices)
+    if found[0].question:
+        raise found[0].question
+    notes = [f"taken for masks: {len(excluded):,} files ({', '.join(masks[:MOST_OTHERS])})"] if masks else []
+    if exclude := [*choices.exclude, *masks]:
+        found = [r.changed({"exclude": exclude}, *notes) if "root" in r.params else r for r in found]
+    return [_finished(reading, tree, choices) for reading in found[:2]] + found[2 : MOST_OTHERS + 1]
+
+
+def _finished(reading: Reading, tree: FileTree, choices: Choices) -> Reading:
+    """The reading as it would be written down."""
+    reading = with_lists(reading, tree)
+    if reading.name == "folder" and not choices.layout:
+        reading = without_usual_layout(reading)
+    return _with_one_spelling(reading)
 
 
 def _in_folder(tree: FileTree, choices: Choices) -> list[Reading]:
@@ -65,8 +76,14 @@ def _in_folder(tree: FileTree, choices: Choices) -> list[Reading]:
     scored = [replace(reading, score=reading.score + COVERAGE * reading.images / most) for reading in found]
     best, *others = sorted(scored, key=lambda reading: -reading.score)
     best = best.changed({}, *(f"a table is not used: {problem}" for problem in tables.problems[:MOST_OTHERS]))
-    near = (other for other in others if other.name == "csv" or other.score >= best.score - NEAR)
-    return [best, *(other for other in near if other.option != best.option)]
+    shown = [r for r in others if r.name == "csv" or r.score >= best.score - NEAR or _is_usual(r, tree)]
+    shown += readings_of_all_depths(best, tree) if best.name == "folder" else []
+    return [best, *(reading for reading in shown if reading.option != best.option)]
+
+
+def _is_usual(reading: Reading, tree: FileTree) -> bool:
+    """Whether the last folders of all images are the classes, as most users expect."""
+    return reading.option[-1].endswith("{class}/*") and reading.images == len(tree.images)
 
 
 def _without_classes(tree: FileTree, choices: Choices) -> DataError:

@@ -12,7 +12,8 @@ from quorate.schemas.validation_errors import shorten, suggestion
 from quorate.workers.data.image_index import ImageIndex
 from quorate.workers.data.table_columns import column_indices, plain
 
-PATH_NAME = re.compile(r"path|file|image|img|photo|picture|name|id")
+PATH_NAMES = (re.compile("path|file|image|img|photo|picture"), re.compile("name|id"))
+"""Words in the name of the column with the images, the likeliest first."""
 
 SAMPLE = 200
 """Rows in which a column is tried as the one with the images."""
@@ -22,13 +23,17 @@ EXAMPLES = 4
 
 @dataclass(frozen=True)
 class Sheet:
-    """A whole table. header: the columns' names, or their numbers. path: the index of the column with the images."""
+    """A whole table. header: the columns' names, or their numbers. path: the index of the column with the images.
+
+    rival: another column that fits just as well, but names other images.
+    """
 
     file: Path
     header: Sequence[str]
     rows: Sequence[Sequence[str]]
     path: int = 0
     has_header: bool = True
+    rival: int | None = None
 
     def values(self, column: int) -> list[str]:
         """The cells of a column."""
@@ -65,7 +70,9 @@ def read_sheet(file: Path, index: ImageIndex, encoding: str | None, path: str | 
     columns = [sheet.index_of(path)] if path else [i for i, name in enumerate(sheet.header) if name]
     scores = {column: _path_score(sheet, column, index) for column in columns}
     best = max(scores, key=scores.__getitem__)
-    return replace(sheet, path=best) if scores[best][0] else None
+    equals = (i for i in columns if i != best and scores[i] == scores[best])
+    rival = next((i for i in equals if _images(sheet, i, index) != _images(sheet, best, index)), None)
+    return replace(sheet, path=best, rival=rival) if scores[best][0] else None
 
 
 def _is_as_wide(cells: Sequence[str], row: Sequence[str]) -> bool:
@@ -73,9 +80,14 @@ def _is_as_wide(cells: Sequence[str], row: Sequence[str]) -> bool:
     return sum(map(bool, cells)) >= max(2, sum(map(bool, row)) - 1)
 
 
-def _path_score(sheet: Sheet, column: int, index: ImageIndex) -> tuple[float, bool, bool]:
-    """The share of cells that name another image each; whether they are more than numbers; whether the name fits."""
+def _path_score(sheet: Sheet, column: int, index: ImageIndex) -> tuple[float, bool, list[bool]]:
+    """The share of cells that name another image each; whether they are more than numbers; how well the name fits."""
+    images, cells = _images(sheet, column, index), sheet.values(column)[:SAMPLE]
+    fits = [bool(words.search(plain(sheet.header[column]))) for words in PATH_NAMES]
+    return round(len(set(images) - {""}) / len(images), 1), not "".join(cells).isdecimal(), fits
+
+
+def _images(sheet: Sheet, column: int, index: ImageIndex) -> list[str]:
+    """The image that each of some cells names; empty for none."""
     cells = sheet.values(column)[:: len(sheet.rows) // SAMPLE + 1]
-    found = {path for cell in cells if cell for path in index.candidates(cell, {})[:1]}
-    is_named = bool(PATH_NAME.search(plain(sheet.header[column])))
-    return round(len(found) / len(cells), 1), not "".join(cells).isdecimal(), is_named
+    return [next(iter(index.candidates(cell, {})), "") if cell else "" for cell in cells]

@@ -44,7 +44,7 @@ def _found(reading: Reading, images: Images, owners: Owners, note: str) -> Itera
     how = [f"labels from {reading.params['file']}"] if "file" in reading.params else []
     how += [f"{role} from column {name}" for role, name in reading.params.get("columns", {}).items() if name]
     how += [f"layout {' and '.join(layout)}"] if layout else []
-    groups = f" in {counted(len(set(images.groups)), 'group')}" if images.groups else ""
+    groups = f" in {counted(len(set(images.groups) - {''}), 'group')}" if images.groups else ""
     yield ", ".join([f"{counted(len(images), 'image')}{groups}", *how])
     if images.classes:
         counts = [f"{name} ({count:,})" for name, count in zip(images.classes, images.class_counts(), strict=True)]

@@ -1,40 +1,30 @@
 """Readings in which one table gives the classes, or one for each owner or part of the split."""
 
-import os
 import re
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from quorate.orchestrator.api.discovery.columns import Columns, divide_alike, label_rank
+from quorate.orchestrator.api.discovery.columns import Columns, divide_alike
 from quorate.orchestrator.api.discovery.levels import Level, layout_of, levels_of, role
 from quorate.orchestrator.api.discovery.reading import Choices, Reading
 from quorate.orchestrator.api.discovery.sheets import read_sheet
+from quorate.orchestrator.api.discovery.table_rows import Row, parts_in, rows_of
 from quorate.schemas.errors import DataError
 from quorate.workers.data.file_tree import FileTree
 from quorate.workers.data.image_index import ImageIndex
 from quorate.workers.data.layouts import match_layout
 from quorate.workers.data.part_names import PART_NAME, part_named
 from quorate.workers.data.path_patterns import Fields, PathPattern, literal
-from quorate.workers.data.table_paths import TablePaths
 
 TABLE_NAME = re.compile(r".*\.(csv|tsv|txt|lst|xlsx?|xlsb|ods)", re.IGNORECASE)
 NOT_LABELS = re.compile(r"submission|predictions?|readme|licen[sc]e|requirements", re.IGNORECASE)
+CLEAR_LABEL = re.compile(r"label|class|diagnosis|dx|target", re.IGNORECASE)
+"""With such a word in its name, a column overrules folders that could be classes."""
 
 MOST_TABLES = 200
 """Files that are tried as tables, the highest in the tree first."""
-
-
-@dataclass(frozen=True)
-class _Row:
-    """The image that a row names. is_exact: its cell is the path. is_unique: no other image has that name."""
-
-    path: str
-    label: str
-    is_exact: bool
-    is_unique: bool
 
 
 class TableSearch:
@@ -62,21 +52,22 @@ class TableSearch:
     def reading(self, file: Path, tables: Sequence[tuple[Columns, Fields]]) -> Reading:
         """The reading of some tables, each with the fields of its path. file: their path or pattern."""
         first, fields = tables[0]
-        rows = [row for columns, own in tables for row in self._rows(columns, own)]
+        rows = [row for columns, own in tables for row in rows_of(columns, own, self.index)]
         differ = any(columns.params() != first.params() for columns, _ in tables)
         known = {"owner" if name == "client" else name for name in first.roles}
-        levels = levels_of([row.path for row in rows]) if len({row.path.count("/") for row in rows}) == 1 else []
+        paths = [row.path for row in rows]
+        levels = levels_of(self.tree.root, paths) if len({path.count("/") for path in paths}) == 1 else []
         params = {"file": file, **self._where(rows, levels, known), **first.params(by_number=differ)}
         return Reading(
             name="csv",
             params=params | ({"encoding": self.choices.encoding} if self.choices.encoding else {}),
             option=(str(file),),
-            images=len({row.path for row in rows}),
+            images=len(set(paths)),
             classes=Counter(row.label for row in rows) if "label" in first.roles or "one_hot" in params else Counter(),
             owners=tuple(sorted(set(first.sheet.values(first.roles["client"])))) if "client" in first.roles else (),
             score=_score(first, rows, levels, has_fields=bool(fields)),
             notes=tuple(f"other labels: {first.option(column)}" for column in first.other_labels),
-            question=None if first.labels else first.question(),
+            question=next((row.question(file) for row in rows if row.rival), None) or first.question(),
         )
 
     def _open_all(self) -> dict[str, Columns]:
@@ -102,19 +93,12 @@ class TableSearch:
             pattern = PathPattern(text)
             family = {path: fields for path in self.tree.others if (fields := pattern.match(path))}
             varies = all(len({fields[name] for fields in family.values()}) > 1 for name in pattern.fields)
-            if varies and first in family and family.keys() <= tables.keys():
+            is_whole = varies and first in family and family.keys() <= tables.keys()
+            if is_whole and all(tables[path].is_like(tables[first]) for path in family):
                 families[text] = family
         return max(families.items(), key=lambda item: len(item[1]))
 
-    def _rows(self, columns: Columns, fields: Fields) -> Iterator[_Row]:
-        sheet, root = columns.sheet, self.tree.root
-        paths, near = TablePaths(sheet.file.parent), f"{Path(os.path.relpath(sheet.file.parent, root)).as_posix()}/"
-        for cell, label in zip(sheet.values(sheet.path), columns.labels or [""] * len(sheet.rows), strict=True):
-            if found := self.index.candidates(cell, {}) if cell else []:
-                path = max(found, key=lambda path: (_fields_in(path, fields), path.startswith(near)))
-                yield _Row(path, label, paths.find(cell) == root / path, len(found) == 1)
-
-    def _where(self, rows: Sequence[_Row], levels: Sequence[Level], known: set[str]) -> dict[str, Any]:
+    def _where(self, rows: Sequence[Row], levels: Sequence[Level], known: set[str]) -> dict[str, Any]:
         """The parameters that find the images, with what folders add to the known roles. None if paths suffice."""
         if self.choices.layout:
             return {"root": self.tree.root, "layout": list(self.choices.layout)}
@@ -136,14 +120,7 @@ def _patterns(table: str, folders: set[str]) -> Iterator[str]:
         yield from (re.sub(word(re.escape(name)), "{owner}", text) for text in (literal(table), with_split))
 
 
-def _fields_in(path: str, fields: Fields) -> int:
-    """How many of the fields the folders of a path repeat."""
-    folders = path.lower().split("/")[:-1]
-    is_split = "split" in fields and part_named(fields["split"]) in map(part_named, folders)
-    return is_split + (fields.get("owner", "/").lower() in folders)
-
-
-def _has_classes(level: Level, rows: Sequence[_Row]) -> bool:
+def _has_classes(level: Level, rows: Sequence[Row]) -> bool:
     """Whether the folders of a level only sort the images by their labels."""
     labels = defaultdict(set)
     for name, row in zip(level.names, rows, strict=True):
@@ -151,11 +128,13 @@ def _has_classes(level: Level, rows: Sequence[_Row]) -> bool:
     return role(level, None) == "owner" and not level.names_owners and all(len(own) == 1 for own in labels.values())
 
 
-def _score(columns: Columns, rows: Sequence[_Row], levels: Sequence[Level], *, has_fields: bool) -> float:
+def _score(columns: Columns, rows: Sequence[Row], levels: Sequence[Level], *, has_fields: bool) -> float:
     """A table beats class folders if it names its labels as such, and says more than the folders do."""
+    if not has_fields and parts_in(columns.sheet.file.name) == {"test"}:  # it often has no labels
+        return -5.0
     if not columns.labels:
         return -2.0
     if any(divide_alike(level.names, [row.label for row in rows]) for level in levels):
         return 1.0 if has_fields or columns.roles.keys() & {"group", "split", "client", "domain"} else -1.0
-    is_named = "label" in columns.roles and label_rank(columns.sheet.header[columns.roles["label"]])
+    is_named = "label" in columns.roles and CLEAR_LABEL.search(columns.sheet.header[columns.roles["label"]])
     return 1.0 if is_named else -1.0
