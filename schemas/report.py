@@ -76,7 +76,7 @@ class Report(Frozen):
     version: NonNegativeInt = Field(description="number of the last committed version")
     seconds: float = Field(ge=0, description="wall seconds from the first to the last event, pauses included")
     virtual_seconds: float | None = Field(None, description="virtual seconds; null for a run on the wall clock")
-    objective: StoredObjective = Field("single_label", description="decides what accuracy means (docs/data.md)")
+    objective: StoredObjective = Field("single_label", description="decides what accuracy means (docs/labels.md)")
     accuracy: Accuracies
     benefit: Benefit | None = Field(None, exclude_if=operator.not_, description="against each owner alone")
     scores: Scores = Field(Scores(), description="of the last version, on the test images of all training clients")

@@ -21,7 +21,7 @@ LAST_ONLY = {"every": 0, "alone": False, "personal": False}
 CROWD = "100 owners"
 """The condition that takes so long that it has one seed."""
 
-PROMPT_VERSIONS = 5
+PROMPT_VERSIONS = 3
 """Rounds of a method whose steps pass through the text tower. Twenty take an hour on a CPU."""
 
 BACKBONE = "google/siglip-base-patch16-224"

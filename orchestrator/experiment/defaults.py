@@ -17,7 +17,9 @@ from quorate.workers.training import AutoSteps
 
 def with_defaults(plan: Plan) -> dict[str, Any]:
     """The experiment as a document that has every key and every parameter with the value in force."""
-    experiment = plan.experiment
+    model = plan.experiment.model
+    named = model.model_copy(update={"backbone": model.backbone})  # `with_params` leaves an unset one alone
+    experiment = plan.experiment.model_copy(update={"model": named})
     spelled_out = with_params(experiment, lambda plugin, choice, _: _params(plugin, choice, experiment))
     document: dict[str, Any] = _plain(spelled_out, experiment)
     params, recipe = document["method"]["params"], getattr(plan.method, "recipe", None)
