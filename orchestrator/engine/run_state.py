@@ -100,7 +100,9 @@ class RunState(TaskState):
             taken |= self.accepted_clients()
         if self.max_updates:
             taken.update(filter(self.is_exhausted, clients))
-        return [client for client in clients if client not in taken and not self.has_missed_start(client)]
+        if self.joint_start:
+            taken.update(filter(self.has_missed_start, clients))
+        return [client for client in clients if client not in taken]
 
     def has_missed_start(self, client: str) -> bool:
         """Whether a client may not train, because it has no update in version 1."""
