@@ -53,9 +53,10 @@ of another set, which is a poor choice for distillation. `promptfl` has only
 PAPER = """\
 ## The experiment of the FedCLIP paper
 
-`python -m benchmarks.photos SETS --pacs FOLDER` adds these tables. They are for **{images:,.0f} of the 9,991 images**
+`python -m benchmarks.photos SETS --pacs FOLDER` adds these tables. They use {images:,.0f} of the 9,991 images
 of PACS, split as in the authors' code, with seed 0. Three domains train, and the one that the column names is held out.
 Validation accuracy picks the version: among every 10th of 200 for the preset `paper`, and every 5th of 20 otherwise.
+With art_painting held out, no version of the preset `paper` beat its untrained gate on validation.
 
 The backbones differ: the authors use OpenAI's ViT-B/32, and these runs use SigLIP B/16. So compare each method with the
 zero-shot row of its own backbone.
@@ -86,8 +87,8 @@ points on one set and seed mean little. The defaults were chosen on the training
 | steel | 600 | 6 | simulated | Song and Yan, NEU surface defects |
 | trashnet | 700 | 6 | simulated | Thung and Yang, TrashNet |
 
-Most of their cached features were computed by OpenVINO in float32, to save time. In a check they differed from torch's
-by 4e-6, which is far less than the cache's rounding to half precision.
+On the AMD EPYC, OpenVINO computed most of the cached features in float32, to save time. In a check they differed from
+torch's by 4e-6, which is far less than the cache's rounding to half precision.
 """
 
 Rows = dict[str, list[float]]
