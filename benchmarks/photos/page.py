@@ -47,7 +47,8 @@ METHODS = f"""\
 
 Only the word after `method:` changes. Seed 0, without `evaluate.personal`. A method that needs public images gets those
 of another set, which is a poor choice for distillation. `promptfl` has only
-{experiments.PROMPT_VERSIONS} rounds, because each of its steps passes through the text tower.
+{experiments.PROMPT_VERSIONS} rounds, because each of its steps passes through the text tower. In these it gains
+little where zero-shot is weak, and nothing on steel.
 """
 
 PAPER = """\
