@@ -112,7 +112,10 @@ DISCLOSURES = (
     ),
     Disclosure(
         "why a task failed, without paths or anything about the data",
-        {"TaskFailure": "wire run task_id attempt code message unreadable", "ClientResult": "failed unreadable"},
+        {
+            "TaskFailure": "wire run task_id attempt code message unreadable refused",
+            "ClientResult": "failed unreadable",
+        },
     ),
 )
 

@@ -25,6 +25,7 @@ from quorate.schemas.base import Choice, Frozen, Label, TypedName
 from quorate.schemas.earlier_defaults import Release, as_stored
 from quorate.schemas.names import alike, difference
 from quorate.schemas.objective import StoredObjective
+from quorate.schemas.policy import Policy
 from quorate.schemas.privacy import Enrolment, Privacy, SecureAggregation
 from quorate.schemas.splits import EarlierRun, SplitRecord
 from quorate.schemas.staleness import Sqrt, Staleness
@@ -356,6 +357,7 @@ class SiteData(Frozen):
     for this key holder.
     endpoints: the URLs of black-box models to which an experiment may send the images of this site.
     share_domains: tell runs the names of the domains, which may be those of folders.
+    policy: which runs the site works for, and what it tells them.
     """
 
     data: Data
@@ -365,3 +367,4 @@ class SiteData(Frozen):
     endpoints: tuple[str, ...] = Field(default=(), exclude_if=lambda urls: not urls)
     key_holder: Enrolment | None = Field(default=None, exclude_if=lambda enrolment: enrolment is None)
     share_domains: bool = Field(default=False, exclude_if=operator.not_)
+    policy: Policy = Field(default=Policy(), exclude_if=lambda policy: policy == Policy())

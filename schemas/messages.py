@@ -221,6 +221,7 @@ class TaskFailure(Frozen):
 
     code: `client` is final; after `infra` (a store, a lost process) and `grant` (expired) the task is sent again.
     unreadable: the data caused the failure, so no other worker can execute the task either.
+    refused: the site does not agree to this run, so sending the task again is of no use.
     """
 
     wire: Wire = WIRE
@@ -230,6 +231,7 @@ class TaskFailure(Frozen):
     code: Literal["client", "infra", "grant"]
     message: str = Field(max_length=2000)
     unreadable: bool = Field(default=False, exclude_if=operator.not_)
+    refused: bool = Field(default=False, exclude_if=operator.not_)
 
 
 def to_loop(message: Manifest | TaskFailure, sender: str | None = None) -> str:
