@@ -18,8 +18,8 @@ from benchmarks.machine import Where, here
 from benchmarks.markdown import place, table
 from quorate.schemas.base import Choice, Frozen
 from quorate.workers.data.features import Features
-from quorate.workers.data.image_files import decode, read
 from quorate.workers.models._base import Backbone
+from quorate.workers.pixels.image_files import decode, read
 from quorate.workers.plugins import load
 from quorate.workers.tensors import pack
 

@@ -22,9 +22,9 @@ from benchmarks.markdown import place, table
 from quorate.schemas.base import Choice, Frozen
 from quorate.workers.adapters.gate import AttentionGate
 from quorate.workers.data.features import Features
-from quorate.workers.data.image_files import decode, read
 from quorate.workers.method import Examples
 from quorate.workers.models._clip import DTYPES, Clip
+from quorate.workers.pixels.image_files import decode, read
 from quorate.workers.plugins import load
 from quorate.workers.tensors import generator
 from quorate.workers.training import Recipe, fit, one_thread

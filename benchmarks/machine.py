@@ -7,7 +7,7 @@ from datetime import UTC, datetime
 from importlib.metadata import PackageNotFoundError, version
 from pathlib import Path
 
-from quorate.infra.local_servers import minio, valkey, weed
+from quorate.infra.local.local_servers import minio, valkey, weed
 from quorate.schemas.base import Frozen
 
 PACKAGES = (

@@ -8,7 +8,7 @@ from pathlib import Path
 
 from benchmarks.machine import Where, here
 from benchmarks.markdown import place, table, verdict
-from quorate.infra.local_servers import start_s3
+from quorate.infra.local.local_servers import start_s3
 from quorate.orchestrator.storage.commits import Commits
 from quorate.schemas.base import Frozen
 from tests.stack.field import SYNC, Field

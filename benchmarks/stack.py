@@ -7,8 +7,8 @@ import tempfile
 from collections.abc import Iterator
 from pathlib import Path
 
-from quorate.infra.child_process import Child, start, wait_for
-from quorate.infra.local_servers import S3, Redis, start_redis, start_s3
+from quorate.infra.local.child_process import Child, start, wait_for
+from quorate.infra.local.local_servers import S3, Redis, start_redis, start_s3
 from quorate.infra.settings import Settings
 
 READY_S = 180.0

@@ -26,7 +26,7 @@ from quorate.infra.bus import KEYS as KEYS  # noqa: PLC0414  programs import it 
 from quorate.infra.bus import POOL, split_id
 from quorate.infra.celery_pool import AFTER_TASK, BEFORE_TASKS, Pool, exit_child
 from quorate.infra.celery_transport import ConfinedTransport, Transport
-from quorate.infra.forked_process import FORKS
+from quorate.infra.local.forked_process import FORKS
 from quorate.infra.settings import read
 from quorate.schemas.messages import TaskFailure, overdue, read_message
 

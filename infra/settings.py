@@ -21,7 +21,7 @@ from pydantic.fields import FieldInfo
 from pydantic_settings import BaseSettings, PydanticBaseSettingsSource, SettingsConfigDict
 from pydantic_settings import SettingsError as _SourceError
 
-from quorate.infra.text_encoding import marked_encoding
+from quorate.infra.formats.text_encoding import marked_encoding
 from quorate.schemas.errors import ConfigError, SettingsError
 
 PREFIX = "QUORATE_"

@@ -11,7 +11,7 @@ from dataclasses import asdict, dataclass, field, replace
 from pathlib import Path
 
 from quorate.infra.files import write_whole
-from quorate.infra.free_ports import free_ports, is_free
+from quorate.infra.local.free_ports import free_ports, is_free
 from quorate.schemas.base import canonical
 from quorate.schemas.errors import ConfigError
 

@@ -45,7 +45,7 @@ from quorate.schemas.experiment import Experiment, Setting, StoredExperiment
 from quorate.schemas.messages import OWN
 from quorate.schemas.run_records import Commit, Event, Final
 from quorate.schemas.validation_errors import main_error
-from quorate.workers.adapter_file import flatten_groups
+from quorate.workers.inference.adapter_file import flatten_groups
 from quorate.workers.tensors import fingerprint
 
 SWEEP_S = 30.0

@@ -120,6 +120,16 @@ MOVED = {
     "orchestrator.view": "orchestrator.monitoring.progress_display",
     "orchestrator.vigil": "orchestrator.engine.liveness",
     "orchestrator.wording": "orchestrator.formatting",
+    "quorate.infra._workbook": "infra.formats._workbook",
+    "quorate.infra.child_process": "infra.local.child_process",
+    "quorate.infra.forked_process": "infra.local.forked_process",
+    "quorate.infra.free_ports": "infra.local.free_ports",
+    "quorate.infra.local_flower": "infra.local.local_flower",
+    "quorate.infra.local_servers": "infra.local.local_servers",
+    "quorate.infra.tables": "infra.formats.tables",
+    "quorate.infra.text_encoding": "infra.formats.text_encoding",
+    "quorate.infra.workbooks": "infra.formats.workbooks",
+    "quorate.infra.yaml_files": "infra.formats.yaml_files",
     "quorate.orchestrator.cli.findings": "orchestrator.api.findings",
     "quorate.orchestrator.cli.launcher": "orchestrator.api.launcher",
     "quorate.orchestrator.cli.run_names": "orchestrator.api.run_names",
@@ -128,6 +138,21 @@ MOVED = {
     "quorate.orchestrator.cli.starting_message": "orchestrator.api.starting_message",
     "quorate.orchestrator.engine.tasks": "orchestrator.engine.task_state",
     "quorate.orchestrator.experiment.plugins": "orchestrator.experiment.plugin_list",
+    "quorate.workers.adapter_file": "workers.inference.adapter_file",
+    "quorate.workers.black_box": "workers.methods._black_box",
+    "quorate.workers.classifier": "workers.inference.classifier",
+    "quorate.workers.data.bit_depth": "workers.pixels.bit_depth",
+    "quorate.workers.data.decoding": "workers.pixels.decoding",
+    "quorate.workers.data.decoding_processes": "workers.pixels.decoding_processes",
+    "quorate.workers.data.dicom": "workers.pixels.dicom",
+    "quorate.workers.data.dicom_compression": "workers.pixels.dicom_compression",
+    "quorate.workers.data.dicom_display": "workers.pixels.dicom_display",
+    "quorate.workers.data.fast_decoding": "workers.pixels.fast_decoding",
+    "quorate.workers.data.image_files": "workers.pixels.image_files",
+    "quorate.workers.data.image_transform": "workers.pixels.image_transform",
+    "quorate.workers.data.other_formats": "workers.pixels.other_formats",
+    "quorate.workers.data.resampling": "workers.pixels.resampling",
+    "quorate.workers.onnx_model": "workers.inference.onnx_model",
     "schemas.complaints": "schemas.validation_errors",
     "schemas.lenient": "schemas.input_parsing",
     "schemas.log": "schemas.run_records",
@@ -239,8 +264,9 @@ def renamed(name: str) -> str:
 
 
 def new_paths(name: str) -> list[str]:
-    """Where the contents of a module are now."""
-    return [f"quorate.{new}" for new in MOVED.get(name, name).split()]
+    """Where the contents of a module are now, also if they have moved twice."""
+    paths = [f"quorate.{new}" for new in MOVED.get(name, name).split()]
+    return [now for path in paths for now in (new_paths(path) if path in MOVED else [path])]
 
 
 def _told(name: str) -> str:

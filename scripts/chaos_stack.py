@@ -8,16 +8,16 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
-from quorate.infra.local_servers import start_s3
+from quorate.infra.local.local_servers import start_s3
 from quorate.infra.runtime import Runtime
 from quorate.orchestrator.audit.auditor import audit
 from quorate.orchestrator.storage import keys
 from quorate.orchestrator.storage.commits import Commits
 from quorate.schemas.errors import QuorateError
 from quorate.schemas.experiment import Experiment
-from tests.runs import here
 from tests.stack.field import Field
 from tests.stack.processes import Process
+from tests.support import embedded
 
 SYNCHRONOUS = {"in_flight": 4, "quorum": 4, "floor": 4, "grace_s": 0, "deadline_s": 20, "max_staleness": 0}
 ASYNCHRONOUS = {"in_flight": 3, "quorum": 2, "floor": 1, "grace_s": 0, "deadline_s": 20, "max_staleness": 3,
@@ -178,6 +178,6 @@ class ChaosStack:
         asked = Experiment.model_validate(self.field.experiment("undisturbed", **changes))
         quick = asked.method.model_copy(update={"params": {"longest_s": 0.0}})
         folder = self.folder / "undisturbed"
-        outcome = here.run(asked.model_copy(update={"method": quick}), folder)
+        outcome = embedded.run(asked.model_copy(update={"method": quick}), folder)
         shutil.rmtree(folder)
         return outcome.report.adapter_sha256

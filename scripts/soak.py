@@ -24,7 +24,7 @@ from benchmarks.machine import here
 from benchmarks.stack import crew, environment
 from quorate.infra import logs
 from quorate.infra.blobs import BlobStore
-from quorate.infra.child_process import Child, start
+from quorate.infra.local.child_process import Child, start
 from quorate.infra.runtime import connect
 from quorate.infra.settings import Settings, read
 from quorate.orchestrator.audit.auditor import audit

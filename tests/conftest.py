@@ -6,8 +6,9 @@ from hypothesis import settings
 
 from tests.stack.browser import browser
 from tests.stack.servers import redis_server, s3_server
+from tests.support.tiers import pytest_addoption, sweep
 
-__all__ = ["browser", "redis_server", "s3_server"]
+__all__ = ["browser", "pytest_addoption", "redis_server", "s3_server", "sweep"]
 
 # A shell that starts the tests in the background makes them ignore Ctrl-C, and so would whom they start.
 signal.signal(signal.SIGINT, signal.default_int_handler)

@@ -25,7 +25,7 @@ from pydantic import ValidationError
 
 from quorate.infra import logs
 from quorate.infra.bus import queue
-from quorate.infra.forked_process import FORKS
+from quorate.infra.local.forked_process import FORKS
 from quorate.infra.runtime import connect_worker, worker_key
 from quorate.infra.settings import read
 from quorate.infra.state import StateStore

@@ -25,10 +25,10 @@ from benchmarks.encode import photos
 from benchmarks.markdown import place, table
 from benchmarks.peers.comparison import QUORATE, Part, Row
 from quorate.schemas.base import Choice, Frozen
-from quorate.workers.data.decoding_processes import DecodingProcesses, read_fastest
 from quorate.workers.data.features import Features
-from quorate.workers.data.image_transform import ImageTransform
 from quorate.workers.models import _export
+from quorate.workers.pixels.decoding_processes import DecodingProcesses, read_fastest
+from quorate.workers.pixels.image_transform import ImageTransform
 from quorate.workers.plugins import load
 from quorate.workers.tensors import keep_freed_memory
 

@@ -22,7 +22,6 @@ from quorate.schemas.experiment import SiteData
 from quorate.schemas.objective import FEWEST_CLASSES, IN_WORDS
 from quorate.schemas.splits import EarlierRun
 from quorate.workers.class_texts import name_warnings
-from quorate.workers.data import image_files
 from quorate.workers.data.image_contents import with_contents
 from quorate.workers.data.image_copies import with_copies
 from quorate.workers.data.images import UNREADABLE_HINT, Images
@@ -30,6 +29,7 @@ from quorate.workers.data.owners import Owner, Owners, owners_of, read_images
 from quorate.workers.data.run_split import Splitter
 from quorate.workers.execution.site import shared_domains
 from quorate.workers.models._base import Backbone
+from quorate.workers.pixels import image_files
 
 BATCH = 256
 """Images that are handed to the threads at a time."""

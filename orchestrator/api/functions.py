@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING, Any
 import yaml
 
 from quorate.infra import logs, settings
+from quorate.infra.formats.yaml_files import Document
 from quorate.infra.settings import require_extra
-from quorate.infra.yaml_files import Document
 from quorate.orchestrator.api.comparison import Comparison
 from quorate.orchestrator.api.findings import Findings
 from quorate.orchestrator.api.hints import python_hints

@@ -13,7 +13,7 @@ import torch
 from PIL import Image
 
 from quorate.schemas.errors import DataError
-from quorate.workers.data.decoding import FORMATS, MAX_FILE_SIZE, decode
+from quorate.workers.pixels.decoding import FORMATS, MAX_FILE_SIZE, decode
 
 Array = npt.NDArray[Any]
 InMemory = Image.Image | bytes | IO[bytes] | Array | torch.Tensor

@@ -13,10 +13,10 @@ from statistics import fmean
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import DataError
 from quorate.schemas.experiment import Fit
-from quorate.workers.data.image_files import Header, header
 from quorate.workers.models._base import Backbone
 from quorate.workers.models._clip import Clip
 from quorate.workers.models._fit import fit_of
+from quorate.workers.pixels.image_files import Header, header
 
 SAMPLE = 200
 """Images whose headers are read."""

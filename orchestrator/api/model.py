@@ -4,8 +4,8 @@ import torch
 from torch import nn
 
 from quorate.orchestrator.api.image_inputs import WRITABLE, InMemory, encoded
-from quorate.workers.classifier import Classifier
-from quorate.workers.data.decoding import decode
+from quorate.workers.inference.classifier import Classifier
+from quorate.workers.pixels.decoding import decode
 from quorate.workers.standard_settings import standard_settings
 
 __all__ = ["WRITABLE", "Model", "encoded"]

@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     from quorate.orchestrator.api.image_inputs import Images
     from quorate.orchestrator.api.model import Model
     from quorate.orchestrator.reports.html.pictures import Picture
-    from quorate.workers.classifier import Classifier
+    from quorate.workers.inference.classifier import Classifier
 
 Row = dict[str, Any]
 """A row of a table, by column."""
@@ -235,7 +235,7 @@ class Result:
         import torch  # noqa: PLC0415
 
         from quorate.orchestrator.api.image_inputs import as_files  # noqa: PLC0415
-        from quorate.workers.classifier import Unreadable  # noqa: PLC0415
+        from quorate.workers.inference.classifier import Unreadable  # noqa: PLC0415
         from quorate.workers.standard_settings import standard_settings  # noqa: PLC0415
 
         with standard_settings(), TemporaryDirectory(prefix="quorate-") as folder:
@@ -303,8 +303,8 @@ class Result:
     @python_hints()
     def _classifier(self) -> "Classifier":
         from quorate.orchestrator.export.client_model import chosen  # noqa: PLC0415
-        from quorate.workers.adapter_file import with_weights  # noqa: PLC0415
-        from quorate.workers.classifier import classifier  # noqa: PLC0415
+        from quorate.workers.inference.adapter_file import with_weights  # noqa: PLC0415
+        from quorate.workers.inference.classifier import classifier  # noqa: PLC0415
         from quorate.workers.standard_settings import standard_settings  # noqa: PLC0415
 
         with standard_settings():

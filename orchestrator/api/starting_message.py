@@ -12,7 +12,7 @@ from typing import Any
 
 import click
 
-from quorate.infra.yaml_files import read_mapping
+from quorate.infra.formats.yaml_files import read_mapping
 from quorate.orchestrator.experiment.shipped import shipped_files
 from quorate.orchestrator.formatting import plain
 from quorate.schemas.errors import ConfigError

@@ -18,7 +18,7 @@ from quorate.schemas.errors import BlobCorrupt, BlobError, BlobMissing, CodecErr
 from quorate.schemas.messages import OWN, BlobRef
 from quorate.schemas.report import Report
 from quorate.schemas.run_records import Commit, Event, Final
-from quorate.workers.adapter_file import LARGEST as LARGEST_ADAPTER
+from quorate.workers.inference.adapter_file import LARGEST as LARGEST_ADAPTER
 from quorate.workers.tensors import fingerprint, unpack
 
 

@@ -12,8 +12,8 @@ import click
 import yaml
 
 from quorate.infra import logs, settings
+from quorate.infra.formats.yaml_files import read_mapping
 from quorate.infra.settings import Settings
-from quorate.infra.yaml_files import read_mapping
 from quorate.orchestrator.api.findings import Findings
 from quorate.orchestrator.api.starting_message import print_starting
 from quorate.orchestrator.cli.options import EXPERIMENT, SET

@@ -7,8 +7,8 @@ what has failed.
 import re
 from pathlib import Path
 
+from quorate.infra.formats.yaml_files import read_mapping
 from quorate.infra.settings import require_extra
-from quorate.infra.yaml_files import read_mapping
 from quorate.orchestrator.api import launcher, run_names
 from quorate.orchestrator.cli.compare import compare_runs
 from quorate.orchestrator.experiment.loader import normalised, read_experiment

@@ -17,7 +17,7 @@ from quorate.schemas.adapter import AdapterFacts
 from quorate.schemas.errors import DataError
 
 if TYPE_CHECKING:
-    from quorate.workers.classifier import Classifier
+    from quorate.workers.inference.classifier import Classifier
 
 WIDEST_PATH = 48
 """Paths are padded up to this length, so that the classes after them form a column."""
@@ -59,10 +59,10 @@ def predict(  # noqa: PLR0917 (click names each)
     """
     print_starting(None, quiet=as_json)
     from quorate.orchestrator.export.client_model import chosen  # noqa: PLC0415
-    from quorate.workers.adapter_file import with_weights  # noqa: PLC0415
-    from quorate.workers.classifier import classifier  # noqa: PLC0415
-    from quorate.workers.data.decoding import FORMAT_NAMES, find_images  # noqa: PLC0415
     from quorate.workers.device import use_exact_arithmetic  # noqa: PLC0415
+    from quorate.workers.inference.adapter_file import with_weights  # noqa: PLC0415
+    from quorate.workers.inference.classifier import classifier  # noqa: PLC0415
+    from quorate.workers.pixels.decoding import FORMAT_NAMES, find_images  # noqa: PLC0415
 
     logs.setup("error")
     paths, others = find_images(images)
@@ -96,7 +96,7 @@ class _Prediction(NamedTuple):
 
 def _predictions(model: "Classifier", paths: Sequence[Path], top: int) -> Iterator[_Prediction | str]:
     """For each image its prediction, or the reason why it cannot be read."""
-    from quorate.workers.classifier import Unreadable  # noqa: PLC0415
+    from quorate.workers.inference.classifier import Unreadable  # noqa: PLC0415
 
     for prediction in model.classify(paths):
         if isinstance(prediction, Unreadable):

@@ -25,11 +25,11 @@ from rich.table import Table
 from quorate.infra.access.key_folder import KeyFolder
 from quorate.infra.access.permissions import acl_line
 from quorate.infra.access.signatures import POOL
-from quorate.infra.child_process import Child, start, wait_for
 from quorate.infra.file_locks import locked
-from quorate.infra.forked_process import FORKS, fork
-from quorate.infra.local_flower import USER, Flower
-from quorate.infra.local_servers import S3, Redis, refuse_windows, start_redis, start_s3
+from quorate.infra.local.child_process import Child, start, wait_for
+from quorate.infra.local.forked_process import FORKS, fork
+from quorate.infra.local.local_flower import USER, Flower
+from quorate.infra.local.local_servers import S3, Redis, refuse_windows, start_redis, start_s3
 from quorate.infra.settings import read
 from quorate.infra.site_access import SiteAccess, site_access, write_environment
 from quorate.orchestrator.cli.options import SiteName

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import click
 
-from quorate.infra.local_servers import refuse_windows
+from quorate.infra.local.local_servers import refuse_windows
 from quorate.orchestrator.api.starting_message import print_starting
 from quorate.orchestrator.cli.options import FILE, SiteName
 from quorate.schemas.errors import ConfigError

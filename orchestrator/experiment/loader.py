@@ -5,7 +5,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from quorate.infra.yaml_files import DEEPEST, Document
+from quorate.infra.formats.yaml_files import DEEPEST, Document
 from quorate.orchestrator.experiment import starting_model
 from quorate.orchestrator.experiment.compatibility import incompatibility
 from quorate.orchestrator.experiment.following import fitting_codec, fitting_rounds

@@ -17,7 +17,7 @@ from quorate.schemas.experiment import Experiment, Setting
 from quorate.schemas.messages import ALL, VISITORS
 from quorate.schemas.names import reading, unknown_names
 from quorate.schemas.splits import EarlierRun, SplitChanges, SplitRecord
-from quorate.workers.adapter_file import Adapter, by_group
+from quorate.workers.inference.adapter_file import Adapter, by_group
 from quorate.workers.method import SOLVER, Method, State
 from quorate.workers.tensors import Tensors
 

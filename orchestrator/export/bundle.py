@@ -19,9 +19,9 @@ from quorate.schemas.adapter import AdapterFacts
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Fit
-from quorate.workers import adapter_file, onnx_model
-from quorate.workers.adapter_file import Adapter, with_weights
-from quorate.workers.classifier import Classifier, attached, classifier
+from quorate.workers.inference import adapter_file, onnx_model
+from quorate.workers.inference.adapter_file import Adapter, with_weights
+from quorate.workers.inference.classifier import Classifier, attached, classifier
 from quorate.workers.models import _export
 from quorate.workers.models._fit import RESIZE_MODES, fit_of
 from quorate.workers.standard_settings import standard_settings

@@ -19,9 +19,9 @@ from quorate.schemas.evaluations import Evaluations
 from quorate.schemas.experiment import with_fit
 from quorate.schemas.messages import OWN, BlobRef
 from quorate.schemas.run_records import Event, home
-from quorate.workers.adapter_file import Adapter, by_group, of_group
 from quorate.workers.execution.private_state import PrivateFiles
 from quorate.workers.execution.site import read_site
+from quorate.workers.inference.adapter_file import Adapter, by_group, of_group
 from quorate.workers.method import Method
 from quorate.workers.methods._adapters_of_clients import AdaptersOfClients, backbone_fingerprint
 from quorate.workers.personal_model import folder_name

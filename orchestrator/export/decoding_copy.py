@@ -3,7 +3,7 @@
 from pathlib import Path
 from types import ModuleType
 
-from quorate.workers.data import (
+from quorate.workers.pixels import (
     bit_depth,
     decoding,
     dicom,

@@ -28,7 +28,7 @@ from quorate.schemas.run_records import Commit, Event, home
 from quorate.schemas.splits import SplitRecord
 
 if TYPE_CHECKING:
-    from quorate.workers.adapter_file import Adapter
+    from quorate.workers.inference.adapter_file import Adapter
     from quorate.workers.tensors import Tensors
 
 FOLDER = Path("runs")
@@ -125,7 +125,7 @@ def atomic_folder(target: Path) -> Iterator[Path]:
 
 def _adapter(outcome: Outcome, experiment: Experiment, version: Version) -> bytes:
     """A version as an adapter file."""
-    from quorate.workers.adapter_file import flatten_groups, serialise  # noqa: PLC0415
+    from quorate.workers.inference.adapter_file import flatten_groups, serialise  # noqa: PLC0415
     from quorate.workers.tensors import fingerprint  # noqa: PLC0415
 
     described = next(e for e in outcome.events if e.event == "described")
@@ -205,7 +205,7 @@ def read_run_adapter(path: Path) -> "Adapter":
 
     Raises ConfigError.
     """
-    from quorate.workers import adapter_file  # noqa: PLC0415
+    from quorate.workers.inference import adapter_file  # noqa: PLC0415
 
     file = find_adapter(path)
     found = adapter_file.read_adapter(file)

@@ -15,7 +15,7 @@ from quorate.workers.readout import Cosine
 from quorate.workers.setting import Setting
 from quorate.workers.tensors import fingerprint, generator
 from quorate.workers.training import accuracy
-from tests.toys import client, examples, experiment, pictured, setting
+from tests.support.toys import client, examples, experiment, pictured, setting
 
 PACKAGE = "quorate.workers.adapters"
 

@@ -19,27 +19,15 @@ from safetensors.torch import load_file, save_file
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import ConfigError, PluginError
 from quorate.workers import device
-from quorate.workers.data.decoding import MAX_ASPECT_RATIO
 from quorate.workers.models import _clip, _prompt_embeddings, _reproducible, _weights
 from quorate.workers.models.tiny import Tiny
+from quorate.workers.pixels.decoding import MAX_ASPECT_RATIO
 from quorate.workers.plugins import load, names
+from tests.support.mini_clip import MINI, mini
 
-MINI = """{"embed_dim": 8,
-"vision_cfg": {"image_size": 32, "layers": 1, "width": 32, "head_width": 16, "patch_size": 16},
-"text_cfg": {"context_length": 16, "vocab_size": 49408, "width": 16, "heads": 2, "layers": 1}}"""
+__all__ = ["mini"]
+
 WEIGHTS = Path(_clip.__file__).parent / "weights"
-
-
-@pytest.fixture(scope="session")
-def mini(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """A state dict of a small ViT that open_clip knows as `mini`."""
-    folder = tmp_path_factory.mktemp("mini")
-    (folder / "mini.json").write_text(MINI)
-    open_clip.add_model_config(folder / "mini.json")
-    with torch.random.fork_rng():
-        torch.manual_seed(1)
-        torch.save(open_clip.create_model("mini").state_dict(), folder / "mini.pt")
-    return folder / "mini.pt"
 
 
 def choice(name: str, mini: Path) -> Choice:

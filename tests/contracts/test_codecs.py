@@ -16,7 +16,7 @@ from quorate.workers.method import Update
 from quorate.workers.pipeline import RESIDUAL, Codec, Label, encode_update, of_method, open_update, write_update
 from quorate.workers.plugins import load, names
 from quorate.workers.tensors import Tensors, pack
-from tests.toys import client, setting
+from tests.support.toys import client, setting
 
 PACKAGE = "quorate.workers.codecs"
 LABEL = Label("a", 12.5, {"loss": 0.25}, None, 3)

@@ -7,10 +7,10 @@ import pytest
 
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import PluginError
-from quorate.workers.data.image_files import decode
 from quorate.workers.data.images import Images
+from quorate.workers.pixels.image_files import decode
 from quorate.workers.plugins import load, names
-from tests.toys import paint, parquet, table
+from tests.support.toys import paint, parquet, table
 
 PACKAGE = "quorate.workers.datasets"
 

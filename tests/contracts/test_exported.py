@@ -10,13 +10,13 @@ from quorate.schemas.adapter import AdapterFacts
 from quorate.schemas.base import Choice
 from quorate.schemas.experiment import Model, Setting
 from quorate.schemas.messages import ALL
-from quorate.workers.adapter_file import Adapter
-from quorate.workers.classifier import attached
 from quorate.workers.data.features import Features
+from quorate.workers.inference.adapter_file import Adapter
+from quorate.workers.inference.classifier import attached
 from quorate.workers.plugins import load, names
 from quorate.workers.setting import agree
 from quorate.workers.tensors import fingerprint
-from tests.toys import experiment
+from tests.support.toys import experiment
 
 METHODS = [Choice(name=name) for name in names("quorate.workers.methods")]
 ADAPTERS = [Choice(name="fedavg", params={"adapter": name}) for name in names("quorate.workers.adapters")]

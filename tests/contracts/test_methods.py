@@ -16,7 +16,7 @@ from quorate.workers.readout import Cosine
 from quorate.workers.setting import Setting
 from quorate.workers.tensors import fingerprint, pack, unpack
 from quorate.workers.training import accuracy
-from tests.toys import client, examples, experiment, setting
+from tests.support.toys import client, examples, experiment, setting
 
 PACKAGE = "quorate.workers.methods"
 OUTSIDE = "outside_method:Nudge"

@@ -11,13 +11,13 @@ from redis._parsers.base import BaseParser
 
 from quorate.infra.celery_bus import CeleryBus
 from quorate.infra.clock import WallClock
-from quorate.infra.local_servers import S3, Redis
+from quorate.infra.local.local_servers import S3, Redis
 from quorate.infra.redis_state import RedisState, client, is_transient
 from quorate.infra.redis_stream import RedisStream
 from quorate.infra.runtime import connect
 from quorate.schemas.errors import BusError, StoreUnavailable
 from tests.stack.servers import eventually, settings
-from tests.toys import Office, experiment
+from tests.support.toys import Office, experiment
 
 LONG = "local t = redis.call('TIME')[1] while redis.call('TIME')[1] - t < 2 do end return 1"
 """A script that takes one to two seconds."""

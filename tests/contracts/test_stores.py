@@ -18,7 +18,7 @@ from pydantic import SecretStr
 from quorate.infra import blobs as worker
 from quorate.infra.blobs import BlobStore, FileBlobs, readable, upload_target
 from quorate.infra.clock import WallClock
-from quorate.infra.local_servers import S3, Redis
+from quorate.infra.local.local_servers import S3, Redis
 from quorate.infra.runtime import connect_blobs
 from quorate.infra.settings import Settings
 from quorate.infra.state import FileState, StateStore

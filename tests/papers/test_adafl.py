@@ -1,6 +1,5 @@
 """AdaFL (arXiv 2108.05765) against its invariants, numbers derived here."""
 
-import contextlib
 from collections import Counter
 from collections.abc import Mapping
 from pathlib import Path
@@ -22,10 +21,11 @@ from quorate.schemas.errors import ConfigError
 from quorate.schemas.messages import ALL
 from quorate.workers.pipeline import open_update
 from quorate.workers.plugins import load
-from tests.runs.here import Fuse, Killed, run, stopped
-from tests.runs.test_crash import facts, operations, places
-from tests.runs.test_embedded import SLOW, SYNC, events, small
-from tests.toys import paint
+from tests.support.crashes import assert_survives_crashes
+from tests.support.embedded import run, stopped
+from tests.support.small_runs import SLOW, SYNC, events, small
+from tests.support.tiers import Sweep
+from tests.support.toys import paint
 
 EQUAL = dict.fromkeys("abcd", 10)
 
@@ -196,7 +196,7 @@ def test_the_scores_of_a_run_follow_the_distances_from_its_merged_models(
 
 
 def test_who_is_refused_for_the_length_of_an_update_gains_nothing_by_it(images: Path, tmp_path: Path) -> None:
-    method = {"name": "tests.runs.plugins:Blow", "params": {"client": "flat-0", "times": 1e4}}
+    method = {"name": "tests.support.plugins:Blow", "params": {"client": "flat-0", "times": 1e4}}
     all_of_them = {"name": "adafl", "params": {"start": 1.0, "end": 1.0, "alpha": 0.1}}
     rounds = {**SYNC, "floor": 3, "max_norm": 100.0}
     outcome = run(small(images, selector=all_of_them, method=method, rounds=rounds), tmp_path)
@@ -206,15 +206,9 @@ def test_who_is_refused_for_the_length_of_an_update_gains_nothing_by_it(images: 
 
 
 @pytest.mark.parametrize("mode", MODES)
-def test_killed_anywhere_the_same_clients_are_asked(images: Path, tmp_path: Path, mode: str) -> None:
+def test_killed_anywhere_the_same_clients_are_asked(images: Path, tmp_path: Path, mode: str, sweep: Sweep) -> None:
     made = small(images, selector=CHOICE, codec={"name": "fp16"}, **MODES[mode])
-    undisturbed, knew = facts(run(made, tmp_path / "undisturbed")), known(tmp_path / "undisturbed")
-    for place, after in places(operations(made, tmp_path / "counted"), 8):
-        root = tmp_path / f"killed-{place}"
-        with contextlib.suppress(Killed):
-            run(made, root, fuse=Fuse(place, after))
-        assert facts(run(made, root)) == undisturbed, f"killed {'after' if after else 'before'} operation {place}"
-        assert known(root) == knew, "the same scores"
+    assert_survives_crashes(made, tmp_path, sweep, 8, also=lambda outcome, root: known(root))
 
 
 def test_what_cannot_be_is_one_sentence(images: Path) -> None:

@@ -29,8 +29,8 @@ from quorate.workers.method import State
 from quorate.workers.methods.fedavg import FedAvg
 from quorate.workers.pipeline import Label, write_update
 from quorate.workers.tensors import Tensors
-from tests.runs.here import run
-from tests.toys import experiment, paint
+from tests.support.embedded import run
+from tests.support.toys import experiment, paint
 
 NONE = BlobRef(key="k", sha256="0" * 64, size=0)
 NAMES: list[Any] = [

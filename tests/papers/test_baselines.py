@@ -22,8 +22,8 @@ from quorate.workers.methods.local_only import LocalOnly
 from quorate.workers.plugins import load
 from quorate.workers.setting import agree
 from quorate.workers.tensors import Tensors, fingerprint, norm
-from tests.runs.here import run
-from tests.toys import ToyBackbone, client, experiment, paint, setting
+from tests.support.embedded import run
+from tests.support.toys import ToyBackbone, client, experiment, paint, setting
 
 # --- FedProx
 
@@ -124,7 +124,7 @@ def test_nothing_is_shared_and_the_global_model_stays(images: Path, tmp_path: Pa
 
 def test_who_else_takes_part_makes_no_difference_to_a_client(images: Path, tmp_path: Path) -> None:
     together = run(_only(images, ROUNDS), tmp_path / "together").events
-    selector = {"name": "tests.runs.plugins:Only", "params": {"client": "noisy-0"}}
+    selector = {"name": "tests.support.plugins:Only", "params": {"client": "noisy-0"}}
     alone = run(_only(images, ALONE, selector=selector), tmp_path / "alone").events
     losses = [
         [e.facts["metrics"]["loss"] for e in events if e.event == "accepted" and e.client == "noisy-0"]

@@ -21,10 +21,11 @@ from quorate.workers.method import kept_by
 from quorate.workers.pipeline import open_update
 from quorate.workers.plugins import load
 from quorate.workers.tensors import Tensors, unpack
-from tests.runs.here import Fuse, Killed, run, stopped
-from tests.runs.test_crash import facts, operations, places
-from tests.runs.test_embedded import SLOW, SYNC, small
-from tests.toys import paint
+from tests.support.crashes import assert_survives_crashes, operations
+from tests.support.embedded import Fuse, Killed, run, stopped
+from tests.support.small_runs import SLOW, SYNC, small
+from tests.support.tiers import Sweep
+from tests.support.toys import paint
 
 
 def aggregator(clients: int) -> Ca2fl:
@@ -163,14 +164,9 @@ def test_what_a_run_keeps_is_the_sum_of_the_last_updates_and_its_next_step_is_th
 
 
 @pytest.mark.parametrize("mode", MODES)
-def test_killed_anywhere_it_ends_as_if_undisturbed(images: Path, tmp_path: Path, mode: str) -> None:
+def test_killed_anywhere_it_ends_as_if_undisturbed(images: Path, tmp_path: Path, mode: str, sweep: Sweep) -> None:
     made = planned(images, mode)
-    undisturbed = facts(run(made, tmp_path / "undisturbed"))
-    for place, after in places(operations(made, tmp_path / "counted"), 8):
-        root = tmp_path / f"killed-{place}"
-        with contextlib.suppress(Killed):
-            run(made, root, fuse=Fuse(place, after))
-        assert facts(run(made, root)) == undisturbed, f"killed {'after' if after else 'before'} operation {place}"
+    assert_survives_crashes(made, tmp_path, sweep, 8)
 
 
 def test_updates_that_somebody_may_recall_stay_in_the_store_and_older_ones_go(images: Path, tmp_path: Path) -> None:

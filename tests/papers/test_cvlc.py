@@ -17,7 +17,7 @@ from quorate.workers.method import Update
 from quorate.workers.pipeline import RESIDUAL, Codec, encode_update
 from quorate.workers.plugins import load
 from quorate.workers.tensors import Tensors
-from tests.toys import client, setting
+from tests.support.toys import client, setting
 
 
 def cvlc(**params: Any) -> Codec:

@@ -13,8 +13,8 @@ from quorate.workers.conditioning import DAMPING, whitened
 from quorate.workers.method import Examples
 from quorate.workers.plugins import load
 from quorate.workers.tensors import fingerprint
-from tests.federation import Federation, Owners, pooled
-from tests.toys import experiment, setting
+from tests.support.federation import Federation, Owners, pooled
+from tests.support.toys import experiment, setting
 
 Scene = tuple[torch.Tensor, Owners]
 """The class texts and the owners."""

@@ -13,7 +13,7 @@ from quorate.schemas.errors import ConfigError
 from quorate.schemas.privacy import AdaptiveClip, Privacy, Terms
 from quorate.workers.privacy import clipping, fixed_point, noise
 from quorate.workers.tensors import norm
-from tests.protected import QUIET, Round, random_update
+from tests.support.protected_round import QUIET, Round, random_update
 
 RARE = 1e-9
 """The noise has no seed, so a right implementation fails a statistical test with this probability."""

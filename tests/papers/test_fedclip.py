@@ -20,7 +20,7 @@ from quorate.workers.readout import Cosine
 from quorate.workers.setting import Setting
 from quorate.workers.tensors import Tensors, generator
 from quorate.workers.training import Recipe, accuracy, batches, contrastive, fit, local_update
-from tests.toys import ToyBackbone, client, examples, experiment, paint, setting
+from tests.support.toys import ToyBackbone, client, examples, experiment, paint, setting
 
 PAPER = Choice(name="fedclip", params={"preset": "paper"})
 

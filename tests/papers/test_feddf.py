@@ -19,9 +19,9 @@ from quorate.workers.methods.feddf import FedDF
 from quorate.workers.plugins import load
 from quorate.workers.tensors import Tensors, fingerprint
 from quorate.workers.training import accuracy, fit
-from tests.runs.here import run
-from tests.runs.test_embedded import SYNC, events, small
-from tests.toys import examples, experiment, paint, setting
+from tests.support.embedded import run
+from tests.support.small_runs import SYNC, events, small
+from tests.support.toys import examples, experiment, paint, setting
 
 OF = setting(experiment(seed=3), classes=4)
 TEXTS = torch.randn(OF.texts.shape, generator=torch.Generator().manual_seed(9))

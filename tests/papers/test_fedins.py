@@ -13,7 +13,7 @@ from quorate.schemas.messages import ALL
 from quorate.workers.methods.fedins import FedIns, Pool
 from quorate.workers.plugins import load
 from quorate.workers.readout import Cosine
-from tests.toys import client, examples, experiment, setting
+from tests.support.toys import client, examples, experiment, setting
 
 OF = setting(experiment(seed=3), classes=4)
 X, Y = examples(OF, 60, 7).x, examples(OF, 60, 7).y

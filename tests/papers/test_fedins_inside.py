@@ -12,7 +12,7 @@ from quorate.schemas.messages import ALL
 from quorate.workers.adapters._scaled_layers import widths
 from quorate.workers.methods.fedins import FedIns, TowerPool
 from quorate.workers.readout import Cosine
-from tests.toys import client, setting
+from tests.support.toys import client, setting
 
 OF = setting()
 X = torch.randn(4, 3, 32, 32, generator=torch.Generator().manual_seed(0)) + torch.linspace(-3, 3, 12).view(4, 3, 1, 1)

@@ -20,8 +20,8 @@ from quorate.workers.pipeline import encode_update
 from quorate.workers.plugins import load, names
 from quorate.workers.setting import Setting
 from quorate.workers.tensors import Tensors, fingerprint, pack, size
-from tests.runs.test_embedded import SYNC, small
-from tests.toys import client, examples, paint, setting
+from tests.support.small_runs import SYNC, small
+from tests.support.toys import client, examples, paint, setting
 
 LR, BETA1, BETA2, EPS = 2e-3, 0.9, 0.995, 1e-8
 WHOLE = {"batch": 40}

@@ -16,9 +16,9 @@ from quorate.workers.method import Merged, State
 from quorate.workers.methods.fedmd import KIND, FedMD
 from quorate.workers.plugins import load
 from quorate.workers.tensors import fingerprint, unpack
-from tests.runs.here import run
-from tests.runs.test_embedded import SYNC, small
-from tests.toys import client, examples, experiment, paint, setting
+from tests.support.embedded import run
+from tests.support.small_runs import SYNC, small
+from tests.support.toys import client, examples, experiment, paint, setting
 
 OF = setting(experiment(seed=3))
 ADAPTERS = {"heads": {"adapter": "linear", "clients": ["flat-0", "noisy-0"]}, "gates": {"adapter": "gate"}}

@@ -11,7 +11,7 @@ from quorate.workers.method import Client, Examples
 from quorate.workers.methods.gda import Gda
 from quorate.workers.setting import Setting
 from quorate.workers.training import accuracy
-from tests.toys import examples, setting
+from tests.support.toys import examples, setting
 
 
 def merged(of: Setting, *parts: Examples, strength: float = 1.0) -> torch.nn.Module:

@@ -14,7 +14,7 @@ from quorate.workers.methods._fedopt import RULES
 from quorate.workers.methods.licfl import Licfl
 from quorate.workers.plugins import load
 from quorate.workers.tensors import Tensors, fingerprint
-from tests.unit.test_clustering import planted
+from tests.support.planted_rows import planted
 
 MEAN = Mean(Mean.Params())
 

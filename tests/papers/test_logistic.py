@@ -12,7 +12,7 @@ from quorate.workers.method import Client, Examples, added
 from quorate.workers.methods.logistic import Logistic, proximal_logits
 from quorate.workers.tensors import generator
 from quorate.workers.training import accuracy
-from tests import toys
+from tests.support import toys
 
 ONE = {"penalties": [0.3], "whitened_penalties": [], "priors": [0]}
 DIM, CLASSES = 48, 4

@@ -22,9 +22,9 @@ from quorate.workers.plugins import load
 from quorate.workers.readout import Cosine
 from quorate.workers.setting import Setting
 from quorate.workers.tensors import Tensors, fingerprint, generator, size
-from tests.runs.here import run, runtime
-from tests.runs.test_embedded import SYNC, small
-from tests.toys import TOY, client, examples, experiment, paint, pictured, setting
+from tests.support.embedded import run, runtime
+from tests.support.small_runs import SYNC, small
+from tests.support.toys import TOY, client, examples, experiment, paint, pictured, setting
 
 OF = setting(experiment(seed=3))
 """Its image tower is one matrix, 48 -> 16."""

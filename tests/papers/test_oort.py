@@ -1,6 +1,5 @@
 """Oort (Lai et al., OSDI 2021) against its formula and its bounds, numbers derived here."""
 
-import contextlib
 import json
 from collections import Counter
 from math import log, sqrt
@@ -22,10 +21,11 @@ from quorate.schemas.base import Choice
 from quorate.schemas.messages import BlobRef, ClientResult
 from quorate.schemas.run_records import Accepted, OpenTask
 from quorate.workers.plugins import load
-from tests.runs.here import Fuse, Killed, run
-from tests.runs.test_crash import FEDBUFF, facts, operations, places
-from tests.runs.test_embedded import QUORUM, SLOW, SYNC, events, small
-from tests.toys import paint
+from tests.support.crashes import assert_survives_crashes
+from tests.support.embedded import run
+from tests.support.small_runs import FEDBUFF, QUORUM, SLOW, SYNC, events, small
+from tests.support.tiers import Sweep
+from tests.support.toys import paint
 
 REF = BlobRef(key="x", sha256="0" * 64, size=1)
 GREEDY = {"explore": 0, "least": 0, "most": None}
@@ -285,11 +285,6 @@ def test_who_is_closed_without_is_as_slow_as_it_was_waited_for(images: Path, tmp
 
 
 @pytest.mark.parametrize("mode", MODES)
-def test_killed_anywhere_the_same_clients_are_asked(images: Path, tmp_path: Path, mode: str) -> None:
+def test_killed_anywhere_the_same_clients_are_asked(images: Path, tmp_path: Path, mode: str, sweep: Sweep) -> None:
     made = small(images, selector=CHOICE, codec={"name": "fp16"}, **MODES[mode])
-    undisturbed = facts(run(made, tmp_path / "undisturbed"))
-    for place, after in places(operations(made, tmp_path / "counted"), 6):
-        root = tmp_path / f"killed-{place}"
-        with contextlib.suppress(Killed):
-            run(made, root, fuse=Fuse(place, after))
-        assert facts(run(made, root)) == undisturbed, f"killed {'after' if after else 'before'} operation {place}"
+    assert_survives_crashes(made, tmp_path, sweep, 6)

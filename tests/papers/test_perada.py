@@ -21,9 +21,9 @@ from quorate.workers.methods.perada import PerAda
 from quorate.workers.plugins import load
 from quorate.workers.tensors import Tensors, fingerprint, unpack
 from quorate.workers.training import fit, local_update
-from tests.runs.here import run
-from tests.runs.test_embedded import SYNC, events, small
-from tests.toys import client, examples, experiment, paint, setting
+from tests.support.embedded import run
+from tests.support.small_runs import SYNC, events, small
+from tests.support.toys import client, examples, experiment, paint, setting
 
 OF = setting(experiment(seed=3))
 TEACHING = {"steps": 30, "teach_lr": 0.02, "teach_batch": 32}
@@ -256,8 +256,8 @@ def test_no_label_of_a_public_image_is_read(images: Path, tmp_path: Path, monkey
         def images(self, cache: Path) -> Any:
             return Unlabelled(super().images(cache).paths)
 
-    monkeypatch.setattr("tests.runs.plugins.Nobodys", Nobodys, raising=False)
-    public = {"name": "tests.runs.plugins:Nobodys", "params": {"root": str(images)}}
+    monkeypatch.setattr("tests.support.plugins.Nobodys", Nobodys, raising=False)
+    public = {"name": "tests.support.plugins:Nobodys", "params": {"root": str(images)}}
     outcome = run(planned(images, public=public), tmp_path)
     assert all(e.facts["model"] for e in events(outcome.events, "refined"))
 

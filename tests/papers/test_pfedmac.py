@@ -15,7 +15,7 @@ from quorate.workers.codecs.sparse import Sparse
 from quorate.workers.method import Client, Update
 from quorate.workers.methods.pfedmac import PFedMac, largest
 from quorate.workers.tensors import Tensors, fingerprint, pack
-from tests.toys import client, setting
+from tests.support.toys import client, setting
 
 
 def made(**params: object) -> PFedMac:

@@ -16,8 +16,8 @@ from quorate.workers.models.tiny import Tiny
 from quorate.workers.readout import Cosine
 from quorate.workers.setting import Setting
 from quorate.workers.tensors import fingerprint, generator
-from tests.runs.here import run
-from tests.toys import client, examples, experiment, paint, setting
+from tests.support.embedded import run
+from tests.support.toys import client, examples, experiment, paint, setting
 
 
 @pytest.fixture(scope="module")

@@ -21,8 +21,8 @@ from quorate.workers.methods.ridge import Ridge
 from quorate.workers.pipeline import Label, encode_update, open_update, write_update
 from quorate.workers.setting import Setting
 from quorate.workers.tensors import Tensors, pack, unpack
-from tests.runs.here import run, runtime
-from tests.toys import examples, experiment, paint, setting
+from tests.support.embedded import run, runtime
+from tests.support.toys import examples, experiment, paint, setting
 
 IMAGES = 60
 ROUNDS = {"versions": 1, "in_flight": 2, "quorum": 2, "floor": 2, "max_staleness": 0}

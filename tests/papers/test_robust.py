@@ -1,6 +1,5 @@
 """Robust rules against their definitions and their breakdown, with numbers derived here."""
 
-import contextlib
 from collections import Counter
 from pathlib import Path
 from typing import Any
@@ -19,10 +18,11 @@ from quorate.workers.method import KEPT, Update
 from quorate.workers.pipeline import Codec, encode_update, of_method
 from quorate.workers.plugins import load
 from quorate.workers.tensors import Tensors
-from tests.runs.here import Fuse, Killed, run
-from tests.runs.test_crash import facts, operations, places
-from tests.runs.test_embedded import SLOW, SYNC, events, small
-from tests.toys import client, paint, setting
+from tests.support.crashes import assert_survives_crashes
+from tests.support.embedded import run
+from tests.support.small_runs import SLOW, SYNC, events, small
+from tests.support.tiers import Sweep
+from tests.support.toys import client, paint, setting
 
 ROBUST = {
     "median": {"hostile": 2}, "trimmed_mean": {"hostile": 2}, "krum": {"hostile": 2}, "geometric_median": {},
@@ -333,7 +333,7 @@ def test_a_round_that_cannot_get_what_the_rule_needs_fails_as_one_below_its_floo
 
 
 def test_each_group_has_a_centre_of_its_own_which_stays_while_another_closes(images: Path, tmp_path: Path) -> None:
-    method = {"name": "tests.runs.plugins:Halves", "params": {"right": ["noisy-0", "noisy-1"]}}
+    method = {"name": "tests.support.plugins:Halves", "params": {"right": ["noisy-0", "noisy-1"]}}
     kept: list[Tensors] = []
     for versions in (4, 5):  # the same run, and one version more
         rounds = {**SYNC, "versions": versions}
@@ -353,19 +353,14 @@ def test_a_rule_that_needs_several_updates_is_refused_with_groups_which_may_have
         plan(small(images, method={"name": "licfl"}, aggregator={"name": "median"}))
 
 
-def test_killed_anywhere_the_centre_and_the_momenta_are_the_same(images: Path, tmp_path: Path) -> None:
+def test_killed_anywhere_the_centre_and_the_momenta_are_the_same(images: Path, tmp_path: Path, sweep: Sweep) -> None:
     parts = {"aggregator": {"name": "centered_clipping"}, "transforms": [{"name": "momentum"}]}
     made = small(images, **parts, rounds=MODES["buffered"], simulate=SLOW)
-    undisturbed = facts(run(made, tmp_path / "undisturbed"))
-    for place, after in places(operations(made, tmp_path / "counted"), 8):
-        root = tmp_path / f"killed-{place}"
-        with contextlib.suppress(Killed):
-            run(made, root, fuse=Fuse(place, after))
-        assert facts(run(made, root)) == undisturbed, f"killed {'after' if after else 'before'} operation {place}"
+    assert_survives_crashes(made, tmp_path, sweep, 8)
 
 
 def test_a_client_that_sends_a_blow_does_not_spoil_the_version(images: Path, tmp_path: Path) -> None:
-    method = {"name": "tests.runs.plugins:Blow", "params": {"client": "flat-0", "times": -50.0}}
+    method = {"name": "tests.support.plugins:Blow", "params": {"client": "flat-0", "times": -50.0}}
     accuracy = {}
     for name in ("mean", "median", "geometric_median", "trimmed_mean"):
         made = small(images, method=method, aggregator={"name": name}, rounds={**SYNC, "versions": 4})

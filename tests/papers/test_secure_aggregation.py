@@ -16,7 +16,7 @@ from quorate.schemas.errors import CodecError, MaskRefused, SettingsError, Store
 from quorate.schemas.privacy import MAX_SUMMANDS, Enrolment, MaskRequest, Terms
 from quorate.workers.privacy import fixed_point, masks
 from quorate.workers.privacy.protected_update import MASKED, SEALED
-from tests.protected import QUIET, Round, random_update
+from tests.support.protected_round import QUIET, Round, random_update
 
 TERMS = Terms(run="r", length=2007, threshold=3)
 UPDATES = [random_update(i, 30) for i in range(6)]

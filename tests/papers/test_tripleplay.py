@@ -17,7 +17,7 @@ from quorate.workers.rare_classes import rare_classes
 from quorate.workers.readout import Cosine
 from quorate.workers.setting import Setting
 from quorate.workers.tensors import Tensors, fingerprint, generator
-from tests.toys import client, examples, experiment, setting
+from tests.support.toys import client, examples, experiment, setting
 
 LONG_TAIL = (100, 65, 42, 27, 18, 11, 7, 5, 3, 2)
 """Images of each of ten classes: from one to the next 50^(-1/9) times as many."""

@@ -17,10 +17,10 @@ from quorate.workers.methods._clustering import by_silhouette
 from quorate.workers.methods.user_centric import MIXING, NOISE, PROBED, UserCentric, mixing, stream_weights
 from quorate.workers.setting import Setting
 from quorate.workers.tensors import Tensors, fingerprint, generator, norm
-from tests.runs.here import run
-from tests.runs.test_embedded import events
-from tests.runs.test_licfl import CLIENTS, MODES, SYNC, listed, mean, planted
-from tests.toys import client, setting
+from tests.support.embedded import run
+from tests.support.planted_groups import CLIENTS, MODES, SYNC, listed, mean, planted
+from tests.support.small_runs import events
+from tests.support.toys import client, setting
 
 __all__ = ["listed"]  # a fixture
 

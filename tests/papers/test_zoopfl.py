@@ -14,7 +14,7 @@ from quorate.workers.methods.zoopfl import ZooPFL, as_rows, coordinate_gradient,
 from quorate.workers.readout import Cosine
 from quorate.workers.tensors import fingerprint
 from quorate.workers.training import accuracy
-from tests.toys import TOY, client, examples, experiment, pictured, setting
+from tests.support.toys import TOY, client, examples, experiment, pictured, setting
 
 OF = setting(experiment(seed=3))
 ZERO_SHOT = Cosine(OF.texts, OF.scale)

@@ -1,7 +1,7 @@
 """The public names of earlier releases.
 
-names.txt has a module and its names on each line: all of the commits 4771cda and ba79307, and those of 2845863 that
-have an equivalent.
+names.txt has a module and its names on each line: all of the commits 4771cda, ba79307 and 23babba (0.5.0), and those
+of 2845863 that have an equivalent.
 """
 
 import importlib
@@ -12,7 +12,7 @@ import pytest
 
 from quorate.infra.state import FileState
 from quorate.schemas.errors import ConfigError, LeaseLost
-from tests.toys import experiment, paint
+from tests.support.toys import experiment, paint
 
 pytestmark = pytest.mark.filterwarnings("ignore:.* is now quorate:DeprecationWarning")
 

@@ -18,7 +18,7 @@ from quorate.workers.plugins import names, plugin_class
 HERE = Path(__file__).parent
 MODULES = (HERE / "modules.txt").read_text().split()
 MOVED_SINCE = [name for name in old_paths.MOVED if name.startswith("quorate.")]
-PROGRAMS = ("infra._workbook",)
+PROGRAMS = ("infra._workbook", "quorate.infra._workbook")
 """Never imported: they are started."""
 
 

@@ -14,8 +14,8 @@ from quorate.orchestrator.monitoring import prometheus
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.messages import ClientResult, Description, Split, TaskFailure
 from quorate.workers.method import Traits
-from tests.runs.here import run as run_here
-from tests.toys import paint
+from tests.support.embedded import run as run_here
+from tests.support.toys import paint
 
 OWN = "tests.releases.program"
 pytestmark = pytest.mark.filterwarnings("ignore:.* is now quorate:DeprecationWarning")

@@ -17,9 +17,9 @@ from safetensors.torch import load_file, save_file
 
 from quorate.schemas.report import Report
 from quorate.workers.data import image_folders
-from tests.runs import here
-from tests.toys import experiment, paint
-from tests.unit.test_cli import Quorate, quorate, server
+from tests.support import embedded
+from tests.support.command_line import Quorate, quorate, server
+from tests.support.toys import experiment, paint
 
 __all__ = ["quorate", "server"]
 
@@ -112,9 +112,9 @@ def test_a_run_that_took_train_and_test_for_domains_goes_on_with_its_clients(
     asked = asked.model_copy(update={"data": asked.data.model_copy(update={"hold_out": ()})})
     with monkeypatch.context() as before:
         before.setattr(image_folders, "part_named", lambda name: None)  # as the first release read folders
-        _, last = here.stopped(asked, tmp_path, 1)
+        _, last = embedded.stopped(asked, tmp_path, 1)
     assert last.descriptions[0].clients.keys() == {"test-0", "train-0"}
     shutil.rmtree(tmp_path / "cache" / "listings")  # which that release did not have
-    report = here.run(asked, tmp_path).report
+    report = embedded.run(asked, tmp_path).report
     assert (report.status, report.version) == ("finished", 4)
     assert {name: share.accepted for name, share in report.ledger.items()} == {"test-0": 4, "train-0": 4}

@@ -13,8 +13,8 @@ import pytest
 import torch
 from safetensors.torch import load_file
 
-from tests.toys import paint
-from tests.unit.test_cli import Quorate, quorate, server
+from tests.support.command_line import Quorate, quorate, server
+from tests.support.toys import paint
 
 __all__ = ["quorate", "server"]
 

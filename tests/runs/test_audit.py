@@ -19,9 +19,9 @@ from quorate.orchestrator.storage.commits import Commits
 from quorate.schemas.base import canonical
 from quorate.schemas.report import Report
 from quorate.schemas.run_records import Commit, Event, LedgerEntry
-from tests.runs.here import run
-from tests.runs.test_embedded import SLOW, small
-from tests.toys import paint
+from tests.support.embedded import run
+from tests.support.small_runs import SLOW, small
+from tests.support.toys import paint
 
 ROUNDS = {"versions": 11, "in_flight": 4, "quorum": 2, "floor": 1, "grace_s": 0.2, "deadline_s": 3, "max_staleness": 2}
 

@@ -1,6 +1,5 @@
 """The best version by validation is kept beside the last one, and a run can stop early."""
 
-import contextlib
 import json
 
 import pytest
@@ -17,13 +16,13 @@ from quorate.schemas.errors import ConfigError
 from quorate.schemas.run_records import Candidate, Validation
 from quorate.workers.method import Method, Update
 from quorate.workers.readout import Cosine
-from tests.runs.here import Fuse, Killed, run
-from tests.runs.test_crash import facts, operations, places
-from tests.runs.test_embedded import SLOW, SYNC, small
-from tests.toys import paint
+from tests.support.crashes import counted_run, facts, places, resumed
+from tests.support.embedded import run
+from tests.support.small_runs import SLOW, SYNC, small
+from tests.support.toys import paint
 
 PEAK = "tests.runs.test_best_version:Peak"
-PLUGINS = (PEAK, "tests.toys:ToyBackbone")
+PLUGINS = (PEAK, "tests.support.toys:ToyBackbone")
 
 
 class Counter(nn.Module):
@@ -85,16 +84,13 @@ def test_the_best_version_is_kept_also_if_the_run_gets_more_versions(images, tmp
 
 
 @pytest.mark.parametrize("simulate", [None, SLOW])
-def test_a_run_stops_early_at_the_same_version_wherever_it_is_killed(images, tmp_path, simulate):
+def test_a_run_stops_early_at_the_same_version_wherever_it_is_killed(images, tmp_path, simulate, sweep):
     made = peaked(images, patience=2, simulate=simulate)
-    undisturbed = run(made, tmp_path / "undisturbed")
+    undisturbed, count = counted_run(made, tmp_path / "undisturbed")
     assert (undisturbed.report.status, undisturbed.report.version) == ("finished", 4)
     assert undisturbed.report.reason == "the validation accuracy has not improved since version 2"
-    count = operations(made, tmp_path / "counted")
-    for place, after in (*places(count - 16, 5), *((count - back, True) for back in range(6, 16))):
-        with contextlib.suppress(Killed):
-            run(made, tmp_path / str(place), fuse=Fuse(place, after))
-        assert facts(run(made, tmp_path / str(place))) == facts(undisturbed), place
+    for place, after in sweep((*places(count - 16, 5), *((count - back, True) for back in range(6, 16)))):
+        assert facts(resumed(made, tmp_path / str(place), place, after)) == facts(undisturbed), place
 
 
 def test_python_and_the_commands_use_the_best_version(images, tmp_path, monkeypatch):

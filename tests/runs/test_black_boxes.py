@@ -17,13 +17,13 @@ import quorate
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Data, SiteData
-from quorate.workers.black_box import BlackBox, Querying, black_box
 from quorate.workers.execution.site import Site
+from quorate.workers.methods._black_box import BlackBox, Querying, black_box
 from quorate.workers.plugins import load
-from tests.toys import paint, setting
-from tests.unit.test_worker import Bench
+from tests.support.toys import paint, setting
+from tests.support.worker_bench import Bench
 
-TOY, FUNCTION = "tests.toys:ToyBackbone", "tests.runs.test_black_boxes:colours"
+TOY, FUNCTION = "tests.support.toys:ToyBackbone", "tests.runs.test_black_boxes:colours"
 IMAGES = torch.randn(5, 3, 4, 4, generator=torch.Generator().manual_seed(0))
 SILENT, CUT = (0, b""), (200, b"cut")
 
@@ -127,8 +127,8 @@ def test_a_wrong_name_is_refused_before_any_query(service: Service) -> None:
         "clpi": "must be readout, clip",
         service.url.replace("http", "ftp"): "must begin with http",
         service.url.replace("//", "//me:secret@"): "no password",
-        "tests.toys:nothing": "cannot load the black box",
-        "tests.toys:COLOURS": "cannot be called",
+        "tests.support.toys:nothing": "cannot load the black box",
+        "tests.support.toys:COLOURS": "cannot be called",
     }.items():
         with pytest.raises(ConfigError, match=words):
             load("quorate.workers.methods", Choice(**zoopfl(name))).init(setting())
@@ -176,8 +176,8 @@ def test_a_run_counts_what_the_endpoint_got_and_predicts_only_with_consent(
 
 
 def test_the_queries_of_updates_that_do_not_count_are_counted(service: Service, tmp_path: Path) -> None:
-    from tests.runs.here import run
-    from tests.runs.test_embedded import QUORUM, SLOW, small
+    from tests.support.embedded import run
+    from tests.support.small_runs import QUORUM, SLOW, small
 
     rounds = {**QUORUM, "versions": 3, "max_staleness": 0}
     made = small(paint(tmp_path / "images"), method=zoopfl(service.url), rounds=rounds, simulate=SLOW)

@@ -17,18 +17,18 @@ from quorate.orchestrator.storage import lease, outages, run_folder
 from quorate.orchestrator.storage.commits import KEEP_EVERY, Commits
 from quorate.schemas.errors import BlobError, BlobUnavailable
 from quorate.schemas.run_records import Event
-from tests.runs.here import Fuse, Killed, ignore, run, runtime
-from tests.runs.stage import Stage
-from tests.runs.test_crash import FEDBUFF, facts, operations
-from tests.runs.test_embedded import SLOW, small
-from tests.toys import paint
+from tests.support.crashes import counted_run, facts
+from tests.support.embedded import Fuse, Killed, ignore, run, runtime
+from tests.support.small_runs import FEDBUFF, SLOW, small
+from tests.support.stage import Stage
+from tests.support.toys import paint
 
 GROWING = ("versions", "journal")
 """One small object of each for every version."""
 
 
 def test_what_lies_in_the_store_does_not_grow_with_the_versions(tmp_path: Path) -> None:
-    method = {"name": "tests.runs.plugins:Halves", "params": {"right": ["flat-0", "flat-1"]}}  # has server tensors
+    method = {"name": "tests.support.plugins:Halves", "params": {"right": ["flat-0", "flat-1"]}}  # has server tensors
     made = small(
         paint(tmp_path / "images"),
         method=method,
@@ -63,8 +63,8 @@ def test_a_commit_names_the_models_that_somebody_may_ask_for_however_much_stalen
 
 def test_a_run_that_was_killed_again_and_again_leaves_nothing_that_nobody_refers_to(tmp_path: Path) -> None:
     made = small(paint(tmp_path / "images"), codec={"name": "fp16"}, simulate=SLOW, rounds=FEDBUFF)
-    undisturbed = _left(tmp_path / "undisturbed", run(made, tmp_path / "undisturbed"))
-    whole = operations(made, tmp_path / "counted")
+    outcome, whole = counted_run(made, tmp_path / "undisturbed")
+    undisturbed = _left(tmp_path / "undisturbed", outcome)
     for place in range(5, whole, 9):
         with contextlib.suppress(Killed):
             runs.execute(plan(made), runtime(tmp_path / "r", Fuse(place)), "r", ignore)

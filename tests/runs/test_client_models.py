@@ -17,10 +17,10 @@ from quorate.schemas.errors import ConfigError
 from quorate.workers.execution.site import Site, read_site
 from quorate.workers.execution.worker import Worker
 from quorate.workers.tensors import unpack
-from tests.runs.here import ignore, runtime
-from tests.toys import experiment, paint
+from tests.support.embedded import ignore, runtime
+from tests.support.toys import experiment, paint
 
-TOY = "tests.toys:ToyBackbone"
+TOY = "tests.support.toys:ToyBackbone"
 ADAPTERS = {"gates": {"adapter": "gate", "clients": ["noisy-0"]}, "heads": {"adapter": "linear", "clients": ["flat-0"]}}
 IMAGE = "images/flat/green/001.png"
 EACH = {"noisy-0": "gates", "flat-0": "heads"}

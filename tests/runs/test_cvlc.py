@@ -1,16 +1,16 @@
 """The codec cvlc in whole runs: in every mode, and killed anywhere."""
 
-import contextlib
 from pathlib import Path
 from typing import Any
 
 import pytest
 
 from quorate.schemas.experiment import Experiment
-from tests.runs.here import Fuse, Killed, run
-from tests.runs.test_crash import facts, operations, places
-from tests.runs.test_embedded import QUORUM, SLOW, SYNC, events, small
-from tests.toys import paint
+from tests.support.crashes import assert_survives_crashes
+from tests.support.embedded import run
+from tests.support.small_runs import QUORUM, SLOW, SYNC, events, small
+from tests.support.tiers import Sweep
+from tests.support.toys import paint
 
 BUFFERED = {**QUORUM, "refill": "at_arrival", "max_staleness": 6}
 MODES: dict[str, dict[str, Any]] = {
@@ -40,11 +40,6 @@ def test_a_run_ends_in_every_mode_and_every_upload_keeps_to_the_budget(images: P
     assert max(sent) <= min(raw) - 28 * numbers / 8 + 1500
 
 
-def test_killed_anywhere_it_ends_as_if_undisturbed(images: Path, tmp_path: Path) -> None:
+def test_killed_anywhere_it_ends_as_if_undisturbed(images: Path, tmp_path: Path, sweep: Sweep) -> None:
     made = within(images, "k of n")
-    undisturbed = facts(run(made, tmp_path / "undisturbed"))
-    for place, after in places(operations(made, tmp_path / "counted"), 8):
-        root = tmp_path / f"killed-{place}"
-        with contextlib.suppress(Killed):
-            run(made, root, fuse=Fuse(place, after))
-        assert facts(run(made, root)) == undisturbed, f"killed {'after' if after else 'before'} operation {place}"
+    assert_survives_crashes(made, tmp_path, sweep, 8)

@@ -30,10 +30,10 @@ from quorate.workers.execution.private_state import PrivateFiles
 from quorate.workers.execution.site import Claim, Site, claimed, site_secret
 from quorate.workers.pipeline import Label
 from quorate.workers.plugins import load, names
-from tests.runs.test_late_site import go
-from tests.toys import client, experiment, paint, setting
-from tests.unit.test_bundle import DESCRIBED, SPLIT, event, told
-from tests.unit.test_worker import Bench
+from tests.support.card_data import DESCRIBED, SPLIT, event, told
+from tests.support.late_site import go
+from tests.support.toys import client, experiment, paint, setting
+from tests.support.worker_bench import Bench
 
 Field = tuple[str, str]
 
@@ -67,7 +67,7 @@ def filled(value: Any) -> Iterator[Field]:
 @pytest.fixture
 def site(tmp_path: Path) -> Site:
     data = Data(params={"root": str(paint(tmp_path / "images", domains=("case-4701", "case-4702")))})
-    return Site("north", SiteData(data=data, private=tmp_path / "private", plugins=("tests.toys:ToyBackbone",)))
+    return Site("north", SiteData(data=data, private=tmp_path / "private", plugins=("tests.support.toys:ToyBackbone",)))
 
 
 def test_the_list_has_exactly_the_fields_of_all_messages() -> None:

@@ -12,10 +12,10 @@ from quorate.infra.clock import VirtualClock
 from quorate.infra.state import FileState
 from quorate.infra.stream import START, FileStream
 from quorate.schemas.errors import BlobError, QuorateError, StoreError
-from tests.runs.here import run
-from tests.runs.test_crash import facts
-from tests.runs.test_embedded import SYNC, small
-from tests.toys import paint
+from tests.support.crashes import facts
+from tests.support.embedded import run
+from tests.support.small_runs import SYNC, small
+from tests.support.toys import paint
 
 WITHOUT_ROOM = "File too large"  # what the system says here; "No space left on device" where the disk itself is full
 

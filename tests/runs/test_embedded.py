@@ -8,31 +8,15 @@ import torch
 from safetensors import safe_open
 
 from quorate.orchestrator.storage import run_folder
-from quorate.schemas.base import Choice
-from quorate.schemas.experiment import Experiment
 from quorate.schemas.run_records import Event
-from tests.runs.here import run
-from tests.toys import experiment, paint
-
-SYNC = {"versions": 3, "in_flight": 4, "quorum": 4, "floor": 4, "grace_s": 0, "max_staleness": 0}
-QUORUM = {"versions": 8, "in_flight": 4, "quorum": 2, "floor": 1, "grace_s": 0.2, "deadline_s": 30, "max_staleness": 2}
-SLOW = {"latency": {"name": "lognormal", "params": {"median_s": 1, "sigma": 1.2}}, "dropout": 0.0}
+from tests.support.embedded import run
+from tests.support.small_runs import QUORUM, SLOW, SYNC, events, small
+from tests.support.toys import paint
 
 
 @pytest.fixture(scope="module")
 def images(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return paint(tmp_path_factory.mktemp("images"))
-
-
-def small(images: Path, **changes: object) -> Experiment:
-    made = experiment(images, **{"rounds": SYNC, **changes})
-    assert made.data is not None
-    partition = Choice(name="by_domain", params={"clients_per_domain": 2})
-    return made.model_copy(update={"data": made.data.model_copy(update={"partition": partition})})
-
-
-def events(of: list[Event], *names: str) -> list[Event]:
-    return [e for e in of if e.event in names]
 
 
 def test_a_synchronous_run_counts_every_client_in_every_version(images: Path, tmp_path: Path) -> None:
@@ -56,7 +40,7 @@ def test_version_one_is_the_weighted_mean_of_what_the_clients_sent(images: Path,
         alone = small(
             images,
             rounds={**one, "in_flight": 1, "quorum": 1, "floor": 1},
-            selector={"name": "tests.runs.plugins:Only", "params": {"client": client}},
+            selector={"name": "tests.support.plugins:Only", "params": {"client": client}},
         )
         got = run(alone, tmp_path / client)
         weights.append(got.report.ledger[client].weight)
@@ -129,7 +113,7 @@ def test_a_run_of_clients_that_never_answer_fails_with_the_reason(images: Path, 
 
 def test_a_client_whose_numbers_are_not_finite_is_refused_and_the_run_goes_on(images: Path, tmp_path: Path) -> None:
     rounds = {**SYNC, "quorum": 3, "floor": 3}
-    method = {"name": "tests.runs.plugins:Poisoned", "params": {"client": "flat-1"}}
+    method = {"name": "tests.support.plugins:Poisoned", "params": {"client": "flat-1"}}
     outcome = run(small(images, rounds=rounds, method=method), tmp_path)
     assert outcome.report.status == "finished"
     assert outcome.report.ledger["flat-1"].rejected == 3

@@ -17,7 +17,7 @@ from quorate.orchestrator.api.functions import read
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.experiment.shipped import shipped_files
 from quorate.workers.plugins import names
-from tests.toys import paint, table
+from tests.support.toys import paint, table
 
 IMAGE = "images/flat/blue/000.png"
 SHORTER = {"tripleplay": {"method": {"params": {"generator_steps": 1, "epochs": 1}}}}

@@ -15,7 +15,7 @@ from typing import NamedTuple
 import pytest
 from click.testing import CliRunner
 
-from quorate.infra.yaml_files import Document
+from quorate.infra.formats.yaml_files import Document
 from quorate.orchestrator.cli.app import quorate
 from quorate.orchestrator.experiment import loader
 from quorate.orchestrator.experiment.loader import parse_experiment

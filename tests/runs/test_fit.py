@@ -17,16 +17,16 @@ from quorate.orchestrator.export.bundle import load_arguments
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment, Model, Setting
-from quorate.workers.adapter_file import read_adapter
-from quorate.workers.data import fast_decoding
 from quorate.workers.data.backbone_input import read_input
-from quorate.workers.data.decoding import decode
 from quorate.workers.data.lazy_images import LazyImages
 from quorate.workers.execution.resources import Resources
+from quorate.workers.inference.adapter_file import read_adapter
+from quorate.workers.pixels import fast_decoding
+from quorate.workers.pixels.decoding import decode
 from quorate.workers.plugins import load
 from quorate.workers.setting import agree
-from tests.dicom_files import SECRET, dicom
-from tests.transformers_clip import save_clip
+from tests.support.dicom_files import SECRET, dicom
+from tests.support.transformers_clip import save_clip
 
 FILES = [Path("images/cat/0.dcm"), Path("images/dog/0.dcm")]
 
@@ -126,4 +126,4 @@ def test_a_site_and_an_adapters_own_backbone_take_the_fit_from_the_setting(tmp_p
 
 def test_a_backbone_that_cannot_do_it_is_refused():
     with pytest.raises(ConfigError, match=r"model\.fit: the backbone tests\.toys:ToyBackbone cannot pad images"):
-        run({"backbone": "tests.toys:ToyBackbone", "fit": "pad"})
+        run({"backbone": "tests.support.toys:ToyBackbone", "fit": "pad"})

@@ -12,9 +12,9 @@ from quorate.orchestrator.storage.commits import Commits
 from quorate.orchestrator.storage.run_folder import Outcome
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.run_records import Commit, Event
-from tests.runs.here import run
-from tests.runs.test_embedded import SLOW, SYNC, events, small
-from tests.toys import paint
+from tests.support.embedded import run
+from tests.support.small_runs import SLOW, SYNC, events, small
+from tests.support.toys import paint
 
 QUIET = {"every": 0, "final": False}
 LEFT, RIGHT = ("flat-0", "flat-1"), ("noisy-0", "noisy-1")
@@ -30,7 +30,7 @@ def halves(images: Path, *, right: tuple[str, ...] = RIGHT, moves: dict[int, str
            **changes: Any) -> Experiment:  # fmt: skip
     params = {"right": right, "moves": moves or {}, "joined": joined}
     return small(
-        images, method={"name": "tests.runs.plugins:Halves", "params": params}, **{"simulate": SLOW, **changes}
+        images, method={"name": "tests.support.plugins:Halves", "params": params}, **{"simulate": SLOW, **changes}
     )
 
 

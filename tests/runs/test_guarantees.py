@@ -16,11 +16,11 @@ from quorate.orchestrator.storage.run_folder import Outcome
 from quorate.schemas.base import Frozen
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.messages import Task
-from tests.checked import whole
-from tests.runs.here import ignore, run, runtime
-from tests.runs.stage import Stage
-from tests.runs.test_embedded import QUORUM, SLOW, SYNC, events, small
-from tests.toys import paint
+from tests.support.embedded import ignore, run, runtime
+from tests.support.run_audit import whole
+from tests.support.small_runs import QUORUM, SLOW, SYNC, events, small
+from tests.support.stage import Stage
+from tests.support.toys import paint
 
 
 class Rubbish:

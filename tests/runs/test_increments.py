@@ -1,6 +1,5 @@
 """`logistic` in whole runs: each change counts once, with late answers, crashes and masks."""
 
-import contextlib
 from collections import Counter
 
 import pytest
@@ -12,10 +11,10 @@ from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.storage.commits import Commits
 from quorate.schemas.errors import ConfigError
 from quorate.workers.privacy import fixed_point
-from tests.runs.here import Fuse, Killed, run, stopped
-from tests.runs.test_crash import operations, places
-from tests.runs.test_embedded import SYNC, events, small
-from tests.toys import paint
+from tests.support.crashes import counted_run, places, resumed
+from tests.support.embedded import run, stopped
+from tests.support.small_runs import SYNC, events, small
+from tests.support.toys import paint
 
 UNEVEN = {"latency": {"name": "lognormal", "params": {"sigma": 0.2, "jitter": 1}}}
 AT_QUORUM = {"versions": 12, "quorum": 3, "floor": 2, "max_staleness": 4, "staleness": "constant"}
@@ -53,7 +52,7 @@ def test_late_answers_count_and_a_change_that_is_sent_twice_counts_once(images, 
 def from_a_file(images, clients_per_domain, **changes):
     partition = {"name": "by_domain", "params": {"clients_per_domain": clients_per_domain}}
     data = {"params": {"root": images}, "partition": partition}
-    return read({"data": data, "model": "tests.toys:ToyBackbone", "method": "logistic", **changes}, None, {})
+    return read({"data": data, "model": "tests.support.toys:ToyBackbone", "method": "logistic", **changes}, None, {})
 
 
 @pytest.mark.parametrize("clients_per_domain", [1, 4])
@@ -110,14 +109,12 @@ def test_with_masks_no_first_update_is_unmasked_after_version_1(images, tmp_path
 
 
 @pytest.mark.parametrize("masked", [False, True])
-def test_a_killed_run_ends_in_the_same_bytes(images, tmp_path, masked):
+def test_a_killed_run_ends_in_the_same_bytes(images, tmp_path, masked, sweep):
     made = logistic(images, AT_QUORUM | {"versions": 3}, simulate=UNEVEN, secure_aggregation=masked)
-    count = operations(made, tmp_path / "whole")
-    expected = run(made, tmp_path / "whole").tensors
-    for place, after in places(count, 8):
-        with contextlib.suppress(Killed):
-            run(made, tmp_path / str(place), fuse=Fuse(place, after))
-        torch.testing.assert_close(run(made, tmp_path / str(place)).tensors, expected, atol=0, rtol=0)
+    undisturbed, count = counted_run(made, tmp_path / "whole")
+    for place, after in sweep(places(count, 8)):
+        outcome = resumed(made, tmp_path / str(place), place, after)
+        torch.testing.assert_close(outcome.tensors, undisturbed.tensors, atol=0, rtol=0)
 
 
 def test_a_client_that_has_lost_its_state_is_not_added_again(images, tmp_path):

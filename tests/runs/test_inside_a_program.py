@@ -18,8 +18,8 @@ import quorate
 from quorate.orchestrator.api.functions import read
 from quorate.orchestrator.api.image_inputs import encoded
 from quorate.schemas.errors import DataError
-from quorate.workers.data.decoding import decode
-from tests.toys import paint
+from quorate.workers.pixels.decoding import decode
+from tests.support.toys import paint
 
 EXPERIMENT = {
     "data": {"params": {"root": "images"}, "partition": "by_domain"},

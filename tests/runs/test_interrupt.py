@@ -1,44 +1,14 @@
 """Ctrl-C on a real process: 130, one line that says how to go on, and the same bytes at the end."""
 
-import os
 import signal
-import subprocess
-import sys
 from pathlib import Path
-from typing import Any
 
 import pytest
-import yaml
 
 from quorate.schemas.report import Report
-from tests.toys import paint
+from tests.support.long_run import WITHIN_S, long, started
 
-ROOT = Path(__file__).parents[2]
 LEFT = "quorate: interrupted; continue with: quorate run --resume long"
-RUN = [sys.executable, "-m", "quorate.orchestrator.cli.app", "run"]
-WITHIN_S = 240.0
-"""A process that has not ended by then hangs: on a busy machine 300 versions take a minute."""
-
-
-def started(folder: Path, *arguments: str) -> "subprocess.Popen[str]":
-    folder.mkdir(exist_ok=True)
-    env = {**os.environ, "PYTHONPATH": str(ROOT), "QUORATE_CACHE": str(folder / "cache"), "QUORATE_BUS": "local:",
-           "QUORATE_STATE": "file:state", "QUORATE_BLOBS": "file:blobs"}  # fmt: skip
-    pipe = subprocess.PIPE
-    return subprocess.Popen([*RUN, *arguments], cwd=folder, env=env, stdout=pipe, stderr=pipe, text=True)
-
-
-def long(folder: Path, **changes: Any) -> Path:
-    """An experiment of 300 versions, written into the folder."""
-    images = {"name": "folder", "params": {"root": str(paint(folder / "images"))}}
-    asked = {
-        "name": "long", "method": {"name": "fedclip"}, "model": {"backbone": {"name": "tests.toys:ToyBackbone"}},
-        "data": {**images, "partition": {"name": "by_domain"}},
-        "rounds": {"versions": 300, "in_flight": 3, "quorum": 3, "floor": 3, "max_staleness": 0, "grace_s": 0},
-        "evaluate": {"every": 0}, **changes,
-    }  # fmt: skip
-    (folder / "long.yaml").write_text(yaml.safe_dump(asked))
-    return folder / "long.yaml"
 
 
 def test_an_interrupted_run_says_how_to_go_on_and_ends_in_the_same_bytes(tmp_path: Path) -> None:
@@ -65,7 +35,7 @@ def test_an_interrupted_run_says_how_to_go_on_and_ends_in_the_same_bytes(tmp_pat
 def test_an_interrupt_that_a_library_makes_light_of_ends_the_run_all_the_same(
     tmp_path: Path, number: int, so: str
 ) -> None:
-    deaf = {"name": "tests.runs.plugins:Interrupted", "params": {"base": 3, "number": int(number), "so": so}}
+    deaf = {"name": "tests.support.plugins:Interrupted", "params": {"base": 3, "number": int(number), "so": so}}
     child = started(tmp_path / "a", str(long(tmp_path, method=deaf)))
     said = child.communicate(timeout=WITHIN_S)[1]
     assert child.returncode == 130, said

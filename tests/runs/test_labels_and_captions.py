@@ -1,42 +1,26 @@
 """Runs on several labels and on captions, from the table to the export."""
 
 import json
-import pkgutil
 import runpy
 import sys
 from pathlib import Path
 
 import numpy as np
 import pytest
-from click.testing import CliRunner
 
 import quorate
 from quorate.infra.blobs import FileBlobs
-from quorate.infra.clock import VirtualClock
 from quorate.infra.runtime import Runtime
-from quorate.infra.state import FileState
-from quorate.infra.stream import FileStream
 from quorate.orchestrator import run as runs
-from quorate.orchestrator.cli.app import quorate as cli
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.reports.html import pictures
 from quorate.schemas.errors import ConfigError
-from quorate.schemas.experiment import Experiment, SiteData
-from quorate.workers import methods
-from quorate.workers.execution.site import Site
-from quorate.workers.execution.worker import Worker
-from quorate.workers.plugins import plugin_class
-from tests.runs.here import ignore
-from tests.scenes import THINGS, draw_scenes, scenes_experiment
+from quorate.schemas.experiment import Experiment
+from tests.support.embedded import ignore
+from tests.support.objectives import ABLE, TEXTS, RecordedSite, command
+from tests.support.scenes import THINGS, draw_scenes, scenes_experiment
 
-TEXTS = ["a boat", "a fish beside a star", "a tree"]
 FILES = [f"{n}.png" for n in range(3, 80, 4)]
-ABLE = [
-    (objective, module.name)
-    for module in pkgutil.iter_modules(methods.__path__)
-    if not module.name.startswith("_")
-    for objective in plugin_class("quorate.workers.methods", module.name).traits.objectives[1:]
-]
 
 
 @pytest.fixture(scope="module")
@@ -55,12 +39,6 @@ def results(table):
         for objective in ("multi_label", "captions")
         for method in ("fedavg", "fedclip")
     }
-
-
-def command(*arguments):
-    done = CliRunner().invoke(cli, arguments)
-    assert done.exit_code == 0, done.output
-    return done.stdout
 
 
 @pytest.mark.parametrize("method", ["fedavg", "fedclip"])
@@ -155,23 +133,6 @@ def test_what_cannot_work_is_refused_before_the_run(table, changes, message):
     with pytest.raises(ConfigError, match=message):
         quorate.run(scenes_experiment(table, "captions") | changes | {"name": "refused"})
     assert not Path("runs/refused").exists()
-
-
-class RecordedSite:
-    """A bus to one site. sent: all that its worker has written to the stores, also what a run deletes later."""
-
-    def __init__(self, folder, data):
-        self.folder, self.clock, self.sent = folder, VirtualClock(), set()
-        self.stream, self.state = FileStream(folder / "state", self.clock), FileState(folder / "state")
-        site = Site("clinic", SiteData(data=data))
-        self.worker = Worker(name="w", stream=self.stream, state=self.state, cache=Path("cache"), site=site)
-
-    def send(self, task, site):
-        self.worker.handle(task.model_dump_json())
-        self.sent |= {path.read_bytes() for path in self.folder.rglob("*") if path.is_file()}
-
-    def backlog(self, site):
-        return 0
 
 
 @pytest.mark.parametrize("objective", ["captions", "single_label"])

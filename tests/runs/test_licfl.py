@@ -1,9 +1,7 @@
 """LICFL in whole runs: owners who call things by each other's names get models of their own, in every mode."""
 
-import contextlib
 import itertools
 from pathlib import Path
-from typing import Any
 
 import pytest
 import torch
@@ -11,51 +9,15 @@ import torch
 from quorate.infra.blobs import FileBlobs
 from quorate.orchestrator.engine.groups import lag
 from quorate.orchestrator.storage.commits import Commits
-from quorate.orchestrator.storage.run_folder import Outcome
-from quorate.schemas.experiment import Experiment
 from quorate.workers.method import KEPT
 from quorate.workers.tensors import fingerprint
-from tests.runs.here import Fuse, Killed, run
-from tests.runs.test_crash import facts, operations, places
-from tests.runs.test_embedded import SLOW, events
-from tests.toys import COLOURS, experiment, paint
+from tests.support.crashes import assert_survives_crashes
+from tests.support.embedded import run
+from tests.support.planted_groups import CLIENTS, MODES, SYNC, listed, mean, planted
+from tests.support.small_runs import events
+from tests.support.tiers import Sweep
 
-CLIENTS = tuple(f"owner-{i}" for i in range(8))
-TURNED = {"amber": "blue", "blue": "green", "green": "amber"}
-"""What the second half of the owners calls the colours."""
-SYNC = {"versions": 9, "in_flight": 8, "quorum": 8, "floor": 8, "grace_s": 0, "max_staleness": 0}
-MODES: dict[str, dict[str, Any]] = {
-    "synchronous": {"rounds": SYNC},
-    "k of n": {
-        "rounds": {**SYNC, "quorum": 6, "floor": 4, "grace_s": 0.2, "deadline_s": 30, "max_staleness": 2},
-        "simulate": {**SLOW, "dropout": 0.1},
-    },
-    "buffered": {
-        "rounds": {**SYNC, "versions": 20, "quorum": 4, "floor": 2, "refill": "at_arrival", "max_staleness": 6},
-        "simulate": SLOW,
-    },
-}
-
-
-@pytest.fixture(scope="module")
-def listed(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """A CSV of all images and whose they are: every owner has some of each; half of them turn the labels."""
-    root = paint(tmp_path_factory.mktemp("images"), domains=("flat",), per_class=64)
-    rows = ["path,label,client"]
-    for colour in COLOURS:
-        for i in range(64):
-            label = TURNED[colour] if i % 8 >= 4 else colour
-            rows.append(f"flat/{colour}/{i:03}.png,{label},owner-{i % 8}")
-    (root / "owners.csv").write_text("\n".join(rows) + "\n")
-    return root / "owners.csv"
-
-
-def planted(listed: Path, name: str = "licfl", **changes: Any) -> Experiment:
-    training = {"lr": 0.05, "batch": 8, "epochs": 3}
-    method = {"name": name, "params": training | ({"cohorts": 2} if name == "licfl" else {})}
-    data = {"name": "csv", "params": {"file": str(listed)}}
-    whole = {"method": method, "data": data, "evaluate": {"every": 0, "final": True}, "sites": None, "seed": 3}
-    return experiment(**{**whole, **changes})
+__all__ = ["listed"]
 
 
 def cohorts(root: Path) -> list[list[str]]:
@@ -69,11 +31,6 @@ def test_owners_are_grouped_as_they_were_planted_in_every_mode(listed: Path, tmp
     assert outcome.report.status == "finished"
     assert cohorts(tmp_path) == [list(CLIENTS[:4]), list(CLIENTS[4:])]
     assert set(outcome.tensors) == {"all", "cohort-0", "cohort-1", "visitors"}
-
-
-def mean(outcome: Outcome) -> float:
-    assert outcome.report.accuracy.mean is not None
-    return outcome.report.accuracy.mean
 
 
 def test_models_of_their_own_serve_planted_groups_better_than_one_for_all(listed: Path, tmp_path: Path) -> None:
@@ -129,16 +86,11 @@ def test_who_is_not_in_version_1_is_placed_by_its_first_update(listed: Path, tmp
         assert closed[0] == "all" and set(closed[1:]) <= {made[-1].assignment[client]}
 
 
-def test_killed_anywhere_it_ends_as_if_undisturbed(listed: Path, tmp_path: Path) -> None:
+def test_killed_anywhere_it_ends_as_if_undisturbed(listed: Path, tmp_path: Path, sweep: Sweep) -> None:
     changes = {**MODES["k of n"], "rounds": {**MODES["k of n"]["rounds"], "versions": 5}}
     method = {"name": "licfl", "params": {"rule": "adaptive", "selection": "loss", "cohorts": 2, "lr": 0.05}}
     made = planted(listed, **changes, method=method, codec={"name": "fp16"})
-    undisturbed = facts(run(made, tmp_path / "undisturbed"))
-    for place, after in places(operations(made, tmp_path / "counted"), 10):
-        root = tmp_path / f"killed-{place}"
-        with contextlib.suppress(Killed):
-            run(made, root, fuse=Fuse(place, after))
-        assert facts(run(made, root)) == undisturbed, f"killed {'after' if after else 'before'} operation {place}"
+    assert_survives_crashes(made, tmp_path, sweep, 10)
 
 
 def test_a_rule_is_judged_by_the_losses_of_fresh_updates_alone(listed: Path, tmp_path: Path) -> None:

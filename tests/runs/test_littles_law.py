@@ -15,8 +15,8 @@ from quorate.schemas.base import Choice
 from quorate.schemas.experiment import Experiment
 from quorate.workers.method import Client, Update
 from quorate.workers.methods.fedclip import FedClip
-from tests.runs.here import run
-from tests.toys import experiment, paint
+from tests.support.embedded import run
+from tests.support.toys import experiment, paint
 
 IN_FLIGHT, CLIENTS, UPDATES, UNSETTLED = 10, 30, 240, 0.2
 """The first fifth of the versions does not count: at first nobody is stale."""

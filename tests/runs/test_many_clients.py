@@ -14,7 +14,7 @@ from quorate.orchestrator import run as runs
 from quorate.orchestrator.experiment.loader import plan
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.run_records import Event
-from tests.runs.here import runtime
+from tests.support.embedded import runtime
 
 FEW, MANY = 15, 120
 SLOW = {"latency": {"name": "lognormal"}}

@@ -19,9 +19,9 @@ from quorate.orchestrator.experiment.plugin_list import FAMILIES
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment
 from quorate.workers.plugins import names
-from tests.runs.here import run
-from tests.runs.test_embedded import SLOW, SYNC, small
-from tests.toys import paint
+from tests.support.embedded import run
+from tests.support.small_runs import PARAMS, SLOW, SYNC, small
+from tests.support.toys import paint
 
 Cell = tuple[str, str, str, str, str]
 """Method, codec, selector, aggregator, mode."""
@@ -37,12 +37,6 @@ MODES: dict[str, dict[str, Any]] = {
     "k of n": {"rounds": {**TWO, **LATE, "in_flight": 5, "floor": 1, "quorum": 4, "grace_s": 0.1}, "simulate": SLOW},
     "buffered": {"rounds": {**TWO, **LATE, "floor": 4, "refill": "at_arrival"}, "simulate": SLOW},
 }
-PARAMS: dict[str, dict[str, Any]] = {
-    "perada": {"steps": 3, "distilled": 1}, "krum": {"hostile": 0}, "median": {"hostile": 0},
-    "trimmed_mean": {"hostile": 0}, "adafl": {"start": 1.0, "end": 1.0}, "oort": {"window": 1},
-    "tripleplay": {"generator_steps": 3}, "feddf": {"steps": 3, "distilled": 2},
-    "zoopfl": {"pretrain_versions": 1, "pretrain_epochs": 1, "latent": 4},
-}  # fmt: skip
 
 
 @pytest.fixture(scope="module")
@@ -67,7 +61,7 @@ def experiment(images: Path, cell: Cell) -> Experiment:
     alone = {"in_flight": 1, "quorum": 1, "floor": 1} if method == "centralised" else {}
     public = {"name": "folder", "params": {"root": str(images)}} if method in ("perada", "feddf", "fedmd") else None
     quiet = {"every": 0, "final": False}
-    backbone = "tiny" if method == "promptfl" else "tests.toys:ToyBackbone"  # which has no text tower
+    backbone = "tiny" if method == "promptfl" else "tests.support.toys:ToyBackbone"  # which has no text tower
     return small(images, **{**MODES[mode], **parts, "rounds": {**rounds, **alone}, "public": public, "evaluate": quiet,
                              "model": {"backbone": {"name": backbone}}})  # fmt: skip
 

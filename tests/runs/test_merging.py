@@ -9,10 +9,9 @@ import torch
 from quorate.infra.blobs import FileBlobs
 from quorate.orchestrator.storage.commits import Commits
 from quorate.schemas.experiment import Experiment
-from tests.runs.here import run
-from tests.runs.test_crash import FEDBUFF
-from tests.runs.test_embedded import QUORUM, SLOW, SYNC, events, small
-from tests.toys import paint
+from tests.support.embedded import run
+from tests.support.small_runs import FEDBUFF, QUORUM, SLOW, SYNC, events, small
+from tests.support.toys import paint
 
 MODES: dict[str, dict[str, Any]] = {
     "synchronous": {"rounds": SYNC},
@@ -28,7 +27,7 @@ def images(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 def refining(images: Path, so: str = "well", last: int = 10**9, **changes: Any) -> Experiment:
     params = {"so": so, "last": last}
-    return small(images, method={"name": "tests.runs.plugins:Refining", "params": params}, **changes)
+    return small(images, method={"name": "tests.support.plugins:Refining", "params": params}, **changes)
 
 
 @pytest.mark.parametrize("mode", MODES)
@@ -54,7 +53,9 @@ def test_what_the_worker_made_is_what_is_committed(images: Path, tmp_path: Path)
 
 def test_a_member_is_the_model_that_its_client_began_from_and_its_update(images: Path, tmp_path: Path) -> None:
     # All members end at 1, so version n + 1 is 1 + n; from a base of another version they would not be.
-    outcome = run(small(images, method={"name": "tests.runs.plugins:Aiming"}, rounds=FEDBUFF, simulate=SLOW), tmp_path)
+    outcome = run(
+        small(images, method={"name": "tests.support.plugins:Aiming"}, rounds=FEDBUFF, simulate=SLOW), tmp_path
+    )
     assert outcome.report.mean_staleness is not None and outcome.report.mean_staleness > 0, "some began earlier"
     assert all(e.facts["model"] for e in events(outcome.events, "refined"))
     assert all(torch.allclose(t, torch.tensor(5.0)) for t in outcome.tensors["all"].values())
@@ -78,7 +79,7 @@ def test_only_the_versions_that_the_method_names_are_refined(images: Path, tmp_p
 
 
 def test_groups_are_refined_one_by_one(images: Path, tmp_path: Path) -> None:
-    method = {"name": "tests.runs.plugins:RefiningHalves", "params": {"right": ["noisy-0", "noisy-1"]}}
+    method = {"name": "tests.support.plugins:RefiningHalves", "params": {"right": ["noisy-0", "noisy-1"]}}
     outcome = run(small(images, method=method, rounds={**FEDBUFF, "versions": 8}, simulate=SLOW), tmp_path)
     refined, closed = events(outcome.events, "refined"), events(outcome.events, "closed")
     assert [(e.version, e.facts["group"]) for e in refined] == [(e.version, e.facts["group"]) for e in closed]

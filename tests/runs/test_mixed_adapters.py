@@ -17,10 +17,10 @@ from quorate.schemas.base import Choice
 from quorate.schemas.errors import ConfigError
 from quorate.workers.data import packed_images
 from quorate.workers.plugins import load
-from tests.runs.test_late_site import Broker, go
-from tests.toys import COLOURS, TOY, ToyBackbone, paint, setting
+from tests.support.late_site import Broker, go
+from tests.support.toys import COLOURS, TOY, ToyBackbone, paint, setting
 
-PLUGINS = ["tests.toys:ToyBackbone", "tests.runs.test_mixed_adapters:Coarse"]
+PLUGINS = ["tests.support.toys:ToyBackbone", "tests.runs.test_mixed_adapters:Coarse"]
 ADAPTERS = {
     "all": {"adapter": "linear"},
     "two": {"adapter": {"name": "lora", "params": {"rank": 2}}, "clients": ["flat-0"]},

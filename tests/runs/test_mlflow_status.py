@@ -6,8 +6,8 @@ import quorate
 from quorate.orchestrator.monitoring import mlflow
 from quorate.orchestrator.storage.journal import read_journal
 from quorate.schemas.errors import ConfigError
-from tests.runs.test_embedded import small
-from tests.runs.test_reports import images, tracked
+from tests.support.small_runs import small
+from tests.support.tracking import images, tracked
 
 __all__ = ["images"]
 

@@ -11,11 +11,11 @@ from quorate.orchestrator.audit.auditor import audit_folder
 from quorate.orchestrator.storage import keys
 from quorate.orchestrator.storage.commits import Commits
 from quorate.schemas.errors import ConfigError
-from tests.runs.here import run
-from tests.runs.test_crash import FEDBUFF, MODES, facts
-from tests.runs.test_embedded import SLOW, small
-from tests.runs.test_start_from import asked
-from tests.toys import paint
+from tests.support.api_experiments import asked
+from tests.support.crashes import facts
+from tests.support.embedded import run
+from tests.support.small_runs import FEDBUFF, MODES, SLOW, small
+from tests.support.toys import paint
 
 REMEMBERS = {"aggregator": {"name": "ca2fl"}, "rounds": {**FEDBUFF, "staleness": "constant"}, "simulate": SLOW}
 

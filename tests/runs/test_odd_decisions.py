@@ -4,8 +4,8 @@ import json
 
 import pytest
 
-from tests.mutations import mutants
-from tests.runs.stage import Stage
+from tests.support.mutations import mutants
+from tests.support.stage import Stage
 
 
 @pytest.mark.parametrize("part", range(4))

@@ -9,7 +9,7 @@ import quorate
 from quorate.schemas.base import Choice
 from quorate.schemas.experiment import Data
 from quorate.workers.data.owners import read_owners
-from tests.toys import paint, parquet, table
+from tests.support.toys import paint, parquet, table
 
 
 @pytest.fixture
@@ -23,7 +23,7 @@ def asked(file: Path, **columns: str) -> dict[str, Any]:
     return {
         "name": "mine",
         "data": {"name": "csv", "params": {"file": str(file), "columns": columns}},
-        "model": "tests.toys:ToyBackbone",
+        "model": "tests.support.toys:ToyBackbone",
         "method": "fedavg",
         "rounds": {"versions": 1, "in_flight": 1, "quorum": 1, "floor": 1},
     }

@@ -11,11 +11,11 @@ from click.testing import CliRunner
 import quorate
 from quorate.orchestrator.cli.app import quorate as cli
 from quorate.schemas.errors import ConfigError
-from quorate.workers import onnx_model
+from quorate.workers.inference import onnx_model
 from quorate.workers.methods.zero_shot import ZeroShot
 from quorate.workers.readout import Cosine
-from tests.scenes import draw_scenes, scenes_experiment
-from tests.transformers_clip import save_clip
+from tests.support.scenes import draw_scenes, scenes_experiment
+from tests.support.transformers_clip import save_clip
 
 PAGE = Path(__file__).parents[2] / "docs" / "export.md"
 FILES = [f"{n}.png" for n in range(5)]

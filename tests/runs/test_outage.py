@@ -17,10 +17,11 @@ from quorate.schemas.errors import BlobError, BlobUnavailable, BusError, Quorate
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.run_records import Event
 from quorate.workers.execution import heartbeat
-from tests.runs.here import Fuse, run, runtime
-from tests.runs.test_crash import MODES, facts, operations, places
-from tests.runs.test_embedded import small
-from tests.toys import paint
+from tests.support.crashes import counted_run, facts, operations, places
+from tests.support.embedded import Fuse, run, runtime
+from tests.support.small_runs import MODES, small
+from tests.support.tiers import Sweep
+from tests.support.toys import paint
 
 
 @dataclass
@@ -65,10 +66,10 @@ def counts(events: list[Event]) -> Counter[tuple[str, int, str | None]]:
 
 
 @pytest.mark.parametrize("mode", ["synchronous", "k of n", "fedbuff"])
-def test_an_outage_anywhere_changes_nothing(images: Path, tmp_path: Path, mode: str) -> None:
+def test_an_outage_anywhere_changes_nothing(images: Path, tmp_path: Path, mode: str, sweep: Sweep) -> None:
     made = small(images, codec={"name": "fp16"}, **MODES[mode])  # type: ignore[arg-type]
-    undisturbed = run(made, tmp_path / "undisturbed")
-    for place, after in places(operations(made, tmp_path / "counted"), 8):
+    undisturbed, count = counted_run(made, tmp_path / "undisturbed")
+    for place, after in sweep(places(count, 8)):
         error = BlobUnavailable if place % 3 else StoreUnavailable
         outcome, told = through(made, tmp_path / f"away-{place}", Outage(place, after, error=error))
         assert facts(outcome) == facts(undisturbed), f"away at operation {place}"

@@ -9,8 +9,8 @@ from quorate.orchestrator.monitoring.progress_display import ProgressDisplay
 from quorate.schemas.base import canonical
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.run_records import Event
-from tests.runs.here import run
-from tests.toys import experiment, paint
+from tests.support.embedded import run
+from tests.support.toys import experiment, paint
 
 ALL_OF = {"versions": 2, "in_flight": 2, "quorum": 2, "floor": 2, "max_staleness": 0, "retries": 0}
 
@@ -46,7 +46,7 @@ def test_a_client_without_test_images_trains_and_its_accuracy_is_null(tmp_path: 
 def test_a_client_without_training_images_is_not_asked(tmp_path: Path) -> None:
     paint(tmp_path / "i")
     rounds = {**ALL_OF, "floor": 1}
-    asked = _experiment(tmp_path / "i", rounds=rounds, partition={"name": "tests.runs.plugins:Lopsided"})
+    asked = _experiment(tmp_path / "i", rounds=rounds, partition={"name": "tests.support.plugins:Lopsided"})
     outcome = run(asked, tmp_path)
     assert outcome.report.status == "finished"
     assert {c: (s.asked, s.accepted) for c, s in outcome.report.ledger.items()} == {"rich": (2, 2)}

@@ -20,10 +20,10 @@ from quorate.orchestrator.storage import run_folder
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment
 from quorate.workers.execution import client_tasks, private_state
-from tests.runs.here import ignore
-from tests.runs.test_labels_and_captions import RecordedSite, command
-from tests.scenes import draw_scenes, scenes_experiment
-from tests.toys import paint
+from tests.support.embedded import ignore
+from tests.support.objectives import RecordedSite, command
+from tests.support.scenes import draw_scenes, scenes_experiment
+from tests.support.toys import paint
 
 OWNERS = ("flat", "noisy")
 PARTS = ("train", "train", "val", "test", "test")

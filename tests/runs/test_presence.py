@@ -10,9 +10,9 @@ from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.simulation.simulator import Simulator
 from quorate.orchestrator.storage.run_folder import Outcome
 from quorate.schemas.experiment import Experiment
-from tests.runs.here import run
-from tests.runs.test_embedded import SYNC, events, small
-from tests.toys import paint
+from tests.support.embedded import run
+from tests.support.small_runs import SYNC, events, small
+from tests.support.toys import paint
 
 CLIENTS = ("flat-0", "flat-1", "noisy-0", "noisy-1")
 QUIET = {"every": 0, "final": False}

@@ -26,10 +26,10 @@ from quorate.schemas.run_records import OpenTask
 from quorate.workers.pipeline import read_label
 from quorate.workers.privacy.protected_update import MASKED, SEALED
 from quorate.workers.tensors import norm, unpack
-from tests.runs.here import Fuse, Killed, run, runtime, stopped
-from tests.runs.test_crash import facts, operations, places
-from tests.runs.test_embedded import SLOW, SYNC, events, small
-from tests.toys import paint
+from tests.support.crashes import assert_survives_crashes, counted_run, places
+from tests.support.embedded import Fuse, Killed, run, runtime, stopped
+from tests.support.small_runs import SLOW, SYNC, events, small
+from tests.support.toys import paint
 
 TWO_OF_FOUR = {"versions": 6, "in_flight": 4, "quorum": 2, "floor": 2, "grace_s": 0, "deadline_s": 4, "retries": 30}
 FLAKY = {**SLOW, "dropout": 0.2}
@@ -97,13 +97,9 @@ def test_a_client_clips_before_it_uploads(images, tmp_path):
 
 
 @pytest.mark.parametrize("mode", ["synchronous", "buffered"])
-def test_killed_anywhere_a_masked_run_ends_in_the_same_bytes(images, tmp_path, mode):
+def test_killed_anywhere_a_masked_run_ends_in_the_same_bytes(images, tmp_path, mode, sweep):
     made = small(images, secure_aggregation=True, **MODES[mode])
-    undisturbed = facts(run(made, tmp_path / "undisturbed"))
-    for place, after in places(operations(made, tmp_path / "counted"), 10):
-        with contextlib.suppress(Killed):
-            run(made, tmp_path / str(place), fuse=Fuse(place, after))
-        assert facts(run(made, tmp_path / str(place))) == undisturbed, place
+    assert_survives_crashes(made, tmp_path, sweep, 10)
 
 
 def test_a_sum_that_the_key_holder_refuses_costs_one_version_and_is_reported(images, tmp_path):
@@ -149,10 +145,10 @@ def test_a_run_stops_before_it_exceeds_its_budget(images, tmp_path, mode, masked
     assert max(taken_part.values()) == 2
 
 
-def test_the_budget_survives_crashes(images, tmp_path):
+def test_the_budget_survives_crashes(images, tmp_path, sweep):
     made = small(images, privacy=TWICE, **MODES["k of n"])
-    undisturbed = run(made, tmp_path / "undisturbed")
-    for place, after in places(operations(made, tmp_path / "counted"), 12):
+    undisturbed, count = counted_run(made, tmp_path / "undisturbed")
+    for place, after in sweep(places(count, 12)):
         with contextlib.suppress(Killed):
             run(made, tmp_path / str(place), fuse=Fuse(place, after))
         resumed = run(made, tmp_path / str(place))
@@ -174,7 +170,7 @@ def test_a_sum_that_was_unmasked_before_the_stream_was_lost_is_paid_for(images, 
 
 
 def test_a_run_finishes_if_only_silent_clients_have_budget_left(images, tmp_path):
-    method = {"name": "tests.runs.plugins:Poisoned", "params": {"client": "flat-1"}}
+    method = {"name": "tests.support.plugins:Poisoned", "params": {"client": "flat-1"}}
     made = small(images, method=method, privacy=TWICE, rounds={**SYNC, "floor": 1})
     report = run(made, tmp_path).report
     assert (report.status, report.version) == ("finished", 2) and "too few of the others answer" in report.reason

@@ -19,9 +19,8 @@ import quorate
 from quorate.orchestrator.api import html
 from quorate.schemas.errors import ConfigError, DataError, LeaseLost, RunFailed
 from quorate.schemas.experiment import Experiment
-from tests.toys import ToyBackbone, paint
-
-TOY = "tests.toys:ToyBackbone"
+from tests.support.api_experiments import TOY, experiment
+from tests.support.toys import ToyBackbone, paint
 
 
 @pytest.fixture(autouse=True)
@@ -31,18 +30,6 @@ def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("QUORATE_CACHE", str(tmp_path / "cache"))
     yield tmp_path
-
-
-def experiment(**changes: Any) -> dict[str, Any]:
-    return {
-        "name": "mine",
-        "data": {"params": {"root": Path("images")}, "hold_out": ["striped"], "partition": "by_domain"},
-        "model": TOY,
-        "method": "fedclip",
-        "rounds": {"versions": 4, "in_flight": 2, "quorum": 2, "floor": 1},
-        "evaluate": {"every": 2},
-        **changes,
-    }
 
 
 def test_a_result_has_numbers_and_classifies() -> None:

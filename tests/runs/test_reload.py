@@ -14,10 +14,11 @@ from quorate.infra.blobs import FileBlobs
 from quorate.orchestrator.engine import admission
 from quorate.orchestrator.storage.commits import Commits
 from quorate.schemas.base import Frozen
-from tests.runs.here import Fuse, Killed, run
-from tests.runs.test_crash import FEDBUFF, MODES, facts, operations, places
-from tests.runs.test_embedded import SLOW, SYNC, small
-from tests.toys import paint
+from tests.support.crashes import assert_survives_crashes, counted_run, facts, places
+from tests.support.embedded import Fuse, Killed, run
+from tests.support.small_runs import FEDBUFF, MODES, SLOW, SYNC, small
+from tests.support.tiers import Sweep
+from tests.support.toys import paint
 
 
 class Turns:
@@ -46,7 +47,7 @@ class Turns:
 CASES: dict[str, dict[str, Any]] = {
     "server tensors": {
         "method": {
-            "name": "tests.runs.plugins:Halves",
+            "name": "tests.support.plugins:Halves",
             "params": {"right": ["flat-0", "flat-1"], "moves": {2: "flat-0", 4: "noisy-0"}},
         },
         "simulate": SLOW,
@@ -60,13 +61,9 @@ CASES: dict[str, dict[str, Any]] = {
 
 
 @pytest.mark.parametrize("case", CASES)
-def test_killed_and_gone_on_a_run_has_all_that_it_had(tmp_path: Path, case: str) -> None:
+def test_killed_and_gone_on_a_run_has_all_that_it_had(tmp_path: Path, case: str, sweep: Sweep) -> None:
     made = small(paint(tmp_path / "images"), **CASES[case])
-    undisturbed = facts(run(made, tmp_path / "undisturbed"))
-    for place, after in places(operations(made, tmp_path / "counted"), 6):
-        with contextlib.suppress(Killed):
-            run(made, tmp_path / str(place), fuse=Fuse(place, after))
-        assert facts(run(made, tmp_path / str(place))) == undisturbed, place
+    assert_survives_crashes(made, tmp_path, sweep, 6)
 
 
 def _gone(state: Path) -> None:
@@ -94,20 +91,20 @@ def _left_on_redis(state: Path) -> None:
     ("mode", "lose"), [("k of n", _gone), ("fedbuff", _emptied), ("refined", _older), ("fedbuff", _left_on_redis)]
 )
 def test_a_run_whose_stream_is_lost_goes_on_from_its_last_commit_and_ends_the_same(
-    tmp_path: Path, mode: str, lose: Callable[[Path], None]
+    tmp_path: Path, mode: str, lose: Callable[[Path], None], sweep: Sweep
 ) -> None:
     made = small(paint(tmp_path / "images"), **MODES[mode])  # type: ignore[arg-type]
-    undisturbed = facts(run(made, tmp_path / "undisturbed"))
-    lost = 0
-    for place, after in places(operations(made, tmp_path / "counted"), 8):
+    undisturbed, count = counted_run(made, tmp_path / "undisturbed")
+    lost, points = 0, sweep(places(count, 8))
+    for place, after in points:
         root = tmp_path / str(place)
         with contextlib.suppress(Killed):
             run(made, root, fuse=Fuse(place, after))
         if Commits("r", FileBlobs(root / "blobs")).last() and (root / "state" / "r.stream").exists():
             lose(root / "state")
             lost += 1
-        assert facts(run(made, root)) == undisturbed, place
-    assert lost >= 4
+        assert facts(run(made, root)) == facts(undisturbed), place
+    assert lost >= min(4, len(points) - 1)
 
 
 def test_updates_beyond_the_memory_are_read_again_and_make_the_same_bytes(

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.runs.test_machine import Engine
+from tests.support.engine_machine import Engine
 
 
 @pytest.mark.parametrize(("max_staleness", "fate"), [(0, "rejected"), (1, "late")])

@@ -17,23 +17,15 @@ from quorate.orchestrator.reports.html import pictures
 from quorate.orchestrator.storage import run_folder
 from quorate.orchestrator.storage.journal import read_journal
 from quorate.schemas.errors import ConfigError, DataError
-from tests.runs.test_embedded import SYNC, small
-from tests.toys import experiment, paint
+from tests.support.small_runs import SYNC, small
+from tests.support.toys import experiment
+from tests.support.tracking import images, tracked
+
+__all__ = ["images"]
 
 HOSTILE = "<b onclick=x>'%"
 PRIVACY = {"epsilon": 8, "noise_multiplier": 2, "participations": 4}
 """Four versions cost 4.3772."""
-
-
-@pytest.fixture(scope="module")
-def images(tmp_path_factory):
-    root = tmp_path_factory.mktemp("reports")
-    with pytest.MonkeyPatch.context() as patch:
-        patch.chdir(root)
-        patch.setenv("QUORATE_CACHE", str(root / "cache"))
-        for variable, value in (mlflow.DEFAULTS | {"MLFLOW_ALLOW_FILE_STORE": "true"}).items():
-            patch.setenv(variable, value)
-        yield paint(root / "images")
 
 
 @pytest.fixture(scope="module")
@@ -120,14 +112,6 @@ def test_several_runs_share_a_page_on_which_their_settings_stay_text(plain, imag
     assert (tmp_path / "b.html").read_text() == page
 
 
-def tracked(uri):
-    from mlflow import MlflowClient
-
-    client = MlflowClient(uri)
-    (run,) = client.search_runs([client.get_experiment_by_name("toy").experiment_id])
-    return run, lambda key: [(m.step, m.value) for m in client.get_metric_history(run.info.run_id, key)]
-
-
 def test_a_run_that_goes_on_is_one_run_in_mlflow_with_each_value_once(images, tmp_path, monkeypatch):
     monkeypatch.setenv("QUORATE_MLFLOW", uri := (tmp_path / "mlruns").as_uri())
     for versions in (1, 3):
@@ -141,7 +125,7 @@ def test_a_run_that_goes_on_is_one_run_in_mlflow_with_each_value_once(images, tm
 
 @pytest.mark.parametrize("domain", [HOSTILE, "../up", "x" * 250])
 def test_mlflow_takes_any_name_of_a_domain(plain, tmp_path, domain):
-    from tests.unit.test_page import renamed
+    from tests.support.page_data import renamed
 
     mlflow.write(renamed(read_journal(plain.folder), {"flat": domain}), uri := (tmp_path / "mlruns").as_uri(), "r")
     assert len([key for key in tracked(uri)[0].data.metrics if key.startswith("accuracy_domain")]) == 2

@@ -7,9 +7,9 @@ import torch
 
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.run_records import Event
-from tests.runs.here import run
-from tests.runs.test_embedded import SYNC, events, small
-from tests.toys import experiment, paint
+from tests.support.embedded import run
+from tests.support.small_runs import SYNC, events, small
+from tests.support.toys import experiment, paint
 
 TWO_HUNDRED = {
     "data": {
@@ -72,7 +72,7 @@ def test_one_client_s_unreadable_image_hides_nobody_else_of_its_task(tmp_path: P
 
 def test_one_client_s_nan_leaves_the_others_theirs(tmp_path: Path) -> None:
     rounds = {**SYNC, "versions": 1, "floor": 3}
-    method = {"name": "tests.runs.plugins:Poisoned", "params": {"client": "flat-1"}}
+    method = {"name": "tests.support.plugins:Poisoned", "params": {"client": "flat-1"}}
     outcome = run(many(small(paint(tmp_path / "i"), rounds=rounds, method=method), 4), tmp_path)
     (refused,) = events(outcome.events, "rejected")
     assert (refused.client, refused.facts["reason"]) == ("flat-1", "not finite")

@@ -13,7 +13,7 @@ import quorate
 from quorate.orchestrator.api.functions import read
 from quorate.orchestrator.experiment.shipped import shipped_files
 from quorate.schemas.experiment import Data
-from tests.toys import paint, parquet
+from tests.support.toys import paint, parquet
 
 SHORTER = {"tripleplay": {"generator_steps": 1, "epochs": 1}}
 
@@ -42,4 +42,4 @@ def test_it_runs(name: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> 
         changes["data"] = {"params": stand_in(data, tmp_path)}
     if name in SHORTER:
         changes["method"] = {"params": SHORTER[name]}
-    assert quorate.run(name, verbose=False, model="tests.toys:ToyBackbone", **changes).details.version == 1
+    assert quorate.run(name, verbose=False, model="tests.support.toys:ToyBackbone", **changes).details.version == 1

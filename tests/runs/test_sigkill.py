@@ -22,22 +22,14 @@ from quorate.infra.blobs import FileBlobs
 from quorate.orchestrator.storage.commits import Commits
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.report import Report
-from tests.checked import whole
-from tests.runs.here import run
-from tests.runs.test_crash import FEDASYNC, FEDBUFF, MODES, facts
-from tests.runs.test_embedded import QUORUM, SLOW, SYNC, small
-from tests.runs.test_interrupt import ROOT, WITHIN_S, started
-from tests.toys import paint
+from tests.support.crashes import facts
+from tests.support.embedded import run
+from tests.support.long_run import ROOT, WITHIN_S, started
+from tests.support.run_audit import whole
+from tests.support.small_runs import EVERY_MODE, SYNC, small
+from tests.support.toys import paint
 
 KILLS = int(os.environ.get("QUORATE_KILLS", "2"))
-HINGE = {"name": "hinge", "params": {"a": 2, "b": 1}}
-POLYNOMIAL = {"name": "polynomial", "params": {"a": 0.5}}
-EVERY_MODE: dict[str, dict[str, Any]] = {
-    **{name: mode for name, mode in MODES.items() if name != "expiring"},
-    "over-selection": {"rounds": {**QUORUM, "quorum": 3, "grace_s": 0, "max_staleness": 0}, "simulate": SLOW},
-    "polynomial": {"rounds": {**FEDBUFF, "staleness": POLYNOMIAL}, "simulate": SLOW},
-    "hinge": {"rounds": {**FEDASYNC, "staleness": HINGE}, "simulate": SLOW},
-}
 
 
 def live(asked: str, root: Path) -> None:
@@ -88,7 +80,8 @@ def test_killed_at_any_moment_a_run_ends_as_if_undisturbed(images: Path, tmp_pat
 def test_a_killed_command_is_resumed_and_its_history_passes_the_audit(tmp_path: Path) -> None:
     data = {"name": "folder", "params": {"root": str(paint(tmp_path / "images"))}, "partition": {"name": "by_domain"}}
     asked = {
-        "name": "long", "method": {"name": "fedclip"}, "model": {"backbone": {"name": "tests.toys:ToyBackbone"}},
+        "name": "long", "method": {"name": "fedclip"},
+        "model": {"backbone": {"name": "tests.support.toys:ToyBackbone"}},
         "data": data, "rounds": {**SYNC, "versions": 60, "in_flight": 3, "quorum": 3, "floor": 3},
         "evaluate": {"every": 0},
     }  # fmt: skip

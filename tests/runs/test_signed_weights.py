@@ -3,7 +3,7 @@
 import pytest
 
 from quorate.infra.stream import SignedEntry
-from tests.runs.stage import Stage
+from tests.support.stage import Stage
 
 
 @pytest.mark.parametrize(("claimed", "counted"), [(1e9, 3), (2, 2)])

@@ -13,12 +13,12 @@ from quorate.workers import device
 from quorate.workers.execution import training_device
 from quorate.workers.plugins import names
 from quorate.workers.tensors import unpack
-from tests.protected import QUIET
-from tests.runs.test_labels_and_captions import ABLE, TEXTS
-from tests.runs.test_matrix import PARAMS
-from tests.scenes import draw_scenes, scenes_experiment
-from tests.simulated_gpu import CUDA, simulated_gpu
-from tests.toys import ToyBackbone, paint
+from tests.support.objectives import ABLE, TEXTS
+from tests.support.protected_round import QUIET
+from tests.support.scenes import draw_scenes, scenes_experiment
+from tests.support.simulated_gpu import CUDA, simulated_gpu
+from tests.support.small_runs import PARAMS
+from tests.support.toys import ToyBackbone, paint
 
 TOY = "tests.runs.test_simulated_gpu:Placed"
 ADAPTERS = {

@@ -8,9 +8,9 @@ from quorate.orchestrator import run as runs
 from quorate.orchestrator.experiment.loader import normalised, plan
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import ConfigError
-from tests.runs.here import Fuse, Killed, ignore, runtime
-from tests.runs.test_embedded import small
-from tests.toys import paint
+from tests.support.embedded import Fuse, Killed, ignore, runtime
+from tests.support.small_runs import small
+from tests.support.toys import paint
 
 
 def test_a_run_with_numbers_stored_as_text_goes_on(tmp_path: Path) -> None:

@@ -8,10 +8,10 @@ from quorate.orchestrator.engine import startup
 from quorate.schemas.base import Choice
 from quorate.schemas.experiment import Model
 from quorate.schemas.messages import Split
-from tests.runs.here import run
-from tests.runs.test_embedded import events, small
-from tests.runs.test_late_site import LIES, Broker, Lie, described, go, unable
-from tests.toys import paint
+from tests.support.embedded import run
+from tests.support.late_site import LIES, Broker, Lie, described, go, unable
+from tests.support.small_runs import events, small
+from tests.support.toys import paint
 
 FIRST: dict[str, tuple[Lie, str]] = {
     **{name: LIES[name] for name in ("name", "held out", "site", "nothing", "unreadable", "failure")},

@@ -22,15 +22,14 @@ from quorate.schemas.base import Choice, canonical
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Setting
 from quorate.schemas.messages import ALL, VISITORS
-from quorate.workers.adapter_file import Adapter, flatten_groups
+from quorate.workers.inference.adapter_file import Adapter, flatten_groups
 from quorate.workers.method import SOLVER, Method, State
 from quorate.workers.plugins import load, names
 from quorate.workers.tensors import Tensors, fingerprint
-from tests.runs import here
-from tests.toys import experiment as toy_experiment
-from tests.toys import paint, setting
-
-TOY = "tests.toys:ToyBackbone"
+from tests.support import embedded
+from tests.support.api_experiments import TOY, asked
+from tests.support.toys import experiment as toy_experiment
+from tests.support.toys import paint, setting
 
 
 @pytest.fixture(scope="module")
@@ -43,17 +42,6 @@ def folder(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
         patch.setenv("QUORATE_CACHE", str(root / "cache"))
         quorate.run(asked(), name="first", verbose=False)
         yield root
-
-
-def asked(**changes: Any) -> dict[str, Any]:
-    return {
-        "name": "mine",
-        "data": {"params": {"root": "images"}, "partition": "by_domain"},
-        "model": TOY,
-        "method": "fedclip",
-        "rounds": {"versions": 2, "in_flight": 3, "quorum": 3, "floor": 1},
-        **changes,
-    }
 
 
 @pytest.mark.parametrize("start", ["first", "copy.safetensors"])
@@ -159,8 +147,8 @@ def test_a_run_that_goes_on_with_changed_files_ends_with_the_same_model(tmp_path
     planned = toy_experiment(
         paint(tmp_path / "images"), rounds={"versions": 2, "in_flight": 2, "quorum": 2, "floor": 2}
     )
-    undisturbed = here.run(planned, tmp_path / "calm").report
-    _, last = here.stopped(planned, tmp_path, 1)
+    undisturbed = embedded.run(planned, tmp_path / "calm").report
+    _, last = embedded.stopped(planned, tmp_path, 1)
     shutil.rmtree(tmp_path / "cache")
     for path in paint(tmp_path / "more", per_class=12).glob("*/*/01?.png"):
         path.rename(tmp_path / "images" / path.parent.relative_to(tmp_path / "more") / f"00{path.name}")
@@ -169,7 +157,7 @@ def test_a_run_that_goes_on_with_changed_files_ends_with_the_same_model(tmp_path
     of_0_3 = last.model_copy(update={"setting": blobs.put("old", canonical(Setting(experiment=planned)))})
     with pytest.raises(ConfigError, match="the data have changed since run"):
         preflight.check_same_split(planned, of_0_3, blobs, environment)
-    report = here.run(planned, tmp_path).report
+    report = embedded.run(planned, tmp_path).report
     assert (report.adapter_sha256, report.accuracy) == (undisturbed.adapter_sha256, undisturbed.accuracy)
 
 

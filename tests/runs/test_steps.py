@@ -18,12 +18,12 @@ from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.storage import run_folder
 from quorate.orchestrator.storage.commits import Commits
 from quorate.schemas.experiment import Experiment
-from tests.checked import whole
-from tests.runs.here import Fused, Killed, ignore, runtime
-from tests.runs.test_crash import facts
-from tests.runs.test_embedded import small
-from tests.runs.test_sigkill import EVERY_MODE
-from tests.toys import paint
+from tests.support.crashes import facts
+from tests.support.embedded import Fused, Killed, ignore, runtime
+from tests.support.run_audit import whole
+from tests.support.small_runs import EVERY_MODE, small
+from tests.support.tiers import Sweep
+from tests.support.toys import paint
 
 PLAN, DESCRIBE, INIT = {"put experiment.json"}, {"send describe", "upload start", "say describe done"}, {"send init"}
 ASK, WORK = {"decide asked", "send train", "decide sent"}, {"upload private", "upload updates", "say train done"}
@@ -98,12 +98,14 @@ def images(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 @pytest.mark.parametrize("mode", EVERY_MODE)
-def test_killed_at_each_step_a_run_ends_as_if_undisturbed(images: Path, tmp_path: Path, mode: str) -> None:
+def test_killed_at_each_step_a_run_ends_as_if_undisturbed(
+    images: Path, tmp_path: Path, mode: str, sweep: Sweep
+) -> None:
     made = small(images, codec={"name": "fp16"}, **EVERY_MODE[mode])
     alone = Step()
     undisturbed = facts(lives(made, tmp_path / "alone", alone))
     assert set(alone.seen) >= TABLE
-    for kind in sorted(set(alone.seen)):
+    for kind in sweep(sorted(set(alone.seen))):
         middle = (alone.seen.count(kind) + 1) // 2
         for after in (False, True) if kind in ASK | FOLD else (False,):  # behind one is before the next
             root = tmp_path / f"{kind}-{after}"

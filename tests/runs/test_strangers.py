@@ -13,9 +13,9 @@ from quorate.schemas.experiment import Data, SiteData
 from quorate.schemas.messages import BlobRef, Description, Grant, Manifest, Split, UploadTarget
 from quorate.schemas.run_records import Event, OpenTask
 from quorate.workers.execution.site import Site
-from tests.runs.stage import Stage
-from tests.toys import COLOURS, TOY, experiment, paint
-from tests.unit.test_worker import Bench
+from tests.support.stage import Stage
+from tests.support.toys import COLOURS, TOY, experiment, paint
+from tests.support.worker_bench import Bench
 
 
 @pytest.fixture
@@ -134,7 +134,7 @@ def test_a_site_works_for_whoever_writes_into_its_queue(tmp_path: Path) -> None:
 
 
 def _site(tmp_path: Path, data: Data) -> Site:
-    return Site("north", SiteData(data=data, private=tmp_path / "private", plugins=("tests.toys:ToyBackbone",)))
+    return Site("north", SiteData(data=data, private=tmp_path / "private", plugins=("tests.support.toys:ToyBackbone",)))
 
 
 def test_a_worker_of_the_pool_reads_any_folder_and_loads_any_plugin_for_him(

@@ -25,14 +25,14 @@ from quorate.schemas.errors import BlobMissing, LeaseLost
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.messages import BlobRef
 from quorate.workers.execution.worker import Worker
-from tests.checked import whole
-from tests.runs import here
-from tests.runs.here import Killed, ignore
-from tests.runs.stage import Stage
-from tests.runs.test_crash import MODES, facts
-from tests.runs.test_embedded import small
-from tests.runs.world import Fuse, HandClock, MemoryState
-from tests.toys import paint
+from tests.support import embedded
+from tests.support.crashes import facts
+from tests.support.embedded import Killed, ignore
+from tests.support.run_audit import whole
+from tests.support.small_runs import MODES, small
+from tests.support.stage import Stage
+from tests.support.toys import paint
+from tests.support.world import Fuse, HandClock, MemoryState
 
 V1, V2 = keys.version("r", 1), keys.version("r", 2)
 V3 = keys.version("r", 3)
@@ -129,7 +129,7 @@ def test_a_loop_that_lost_its_lease_before_its_commit_leaves_with_3_and_has_chan
     assert lost.value.exit_code == 3
     assert [files(tmp_path)] == left and state.lease == ("the other", float("inf"))
     state.lease = None
-    assert ends(made, tmp_path, side(tmp_path, state)) == facts(here.run(made, tmp_path / "undisturbed"))
+    assert ends(made, tmp_path, side(tmp_path, state)) == facts(embedded.run(made, tmp_path / "undisturbed"))
 
 
 @pytest.mark.parametrize("mode", ["synchronous", "k of n", "fedbuff", "groups"])
@@ -145,7 +145,7 @@ def test_a_loop_that_owns_the_run_adopts_what_another_has_committed_and_goes_on(
         assert state.lease is None and FileBlobs(tmp_path / "blobs").read(V2, limit=10**6)
 
     stopped = side(tmp_path, state, V2, overtaken)
-    assert ends(made, tmp_path, stopped) == facts(here.run(made, tmp_path / "undisturbed"))
+    assert ends(made, tmp_path, stopped) == facts(embedded.run(made, tmp_path / "undisturbed"))
     assert stopped.blobs.reached  # type: ignore[attr-defined]
 
 
@@ -161,7 +161,7 @@ def test_a_loop_that_is_overtaken_before_version_0_goes_on_from_the_last(
             runs.execute(plan(made), side(tmp_path, state, left, dies), "r", ignore)
 
     stopped = side(tmp_path, state, keys.version("r", 0), overtaken)
-    assert ends(made, tmp_path, stopped) == facts(here.run(made, tmp_path / "undisturbed"))
+    assert ends(made, tmp_path, stopped) == facts(embedded.run(made, tmp_path / "undisturbed"))
     assert stopped.blobs.reached  # type: ignore[attr-defined]
 
 

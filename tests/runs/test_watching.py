@@ -11,10 +11,11 @@ from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.monitoring.broadcast import Broadcast
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.run_records import Event
-from tests.runs.here import Fuse, Killed, runtime
-from tests.runs.test_crash import MODES, operations, places
-from tests.runs.test_embedded import SYNC, small
-from tests.toys import paint
+from tests.support.crashes import NEVER, places
+from tests.support.embedded import Fuse, Killed, runtime
+from tests.support.small_runs import MODES, SYNC, small
+from tests.support.tiers import Sweep
+from tests.support.toys import paint
 
 
 def watched(experiment: Experiment, root: Path, broadcast: Broadcast, fuse: Fuse | None = None) -> list[Event]:
@@ -29,12 +30,13 @@ def counts(events: list[Event]) -> Counter[tuple[str, int, str | None]]:
 
 
 @pytest.mark.parametrize("mode", ["k of n", "fedbuff"])
-def test_killed_anywhere_and_taken_up_again_a_run_is_told_once(tmp_path: Path, mode: str) -> None:
+def test_killed_anywhere_and_taken_up_again_a_run_is_told_once(tmp_path: Path, mode: str, sweep: Sweep) -> None:
     made = small(paint(tmp_path / "images"), codec={"name": "fp16"}, **MODES[mode])  # type: ignore[arg-type]
     undisturbed: list[Event] = []
-    stored = watched(made, tmp_path / "undisturbed", Broadcast(undisturbed.append))
+    fuse = Fuse(NEVER)
+    stored = watched(made, tmp_path / "undisturbed", Broadcast(undisturbed.append), fuse)
     assert counts(undisturbed) == counts(stored)
-    for place, after in places(operations(made, tmp_path / "counted"), 8):
+    for place, after in sweep(places(NEVER - fuse.left, 8)):
         told: list[Event] = []
         broadcast = Broadcast(told.append)
         with contextlib.suppress(Killed):

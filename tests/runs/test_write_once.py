@@ -10,10 +10,10 @@ from quorate.orchestrator import run as runs
 from quorate.orchestrator.experiment.loader import plan
 from quorate.schemas.errors import ConfigError, SettingsError
 from quorate.schemas.messages import BlobRef
-from tests.runs.here import Fuse, Killed, ignore, run, runtime
-from tests.runs.test_crash import facts
-from tests.runs.test_embedded import small
-from tests.toys import paint
+from tests.support.crashes import facts
+from tests.support.embedded import Fuse, Killed, ignore, run, runtime
+from tests.support.small_runs import small
+from tests.support.toys import paint
 
 
 class Overwriting(FileBlobs):

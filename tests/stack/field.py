@@ -20,9 +20,9 @@ import redis
 import urllib3
 import yaml
 
-from quorate.infra.child_process import start, wait_for
-from quorate.infra.free_ports import free_port
-from quorate.infra.local_servers import S3, Redis, answers, valkey
+from quorate.infra.local.child_process import start, wait_for
+from quorate.infra.local.free_ports import free_port
+from quorate.infra.local.local_servers import S3, Redis, answers, valkey
 from quorate.infra.redis_state import key
 from quorate.infra.runtime import Runtime, connect
 from quorate.infra.stream import START
@@ -35,13 +35,13 @@ from quorate.schemas.decisions import Decision, read_entry
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.messages import Manifest, TaskFailure
 from quorate.schemas.run_records import Event
-from tests.runs import here
 from tests.stack.orders import Orders
 from tests.stack.processes import DONE_S, Memory, Process, sessions
 from tests.stack.proxy import RedisDoor
 from tests.stack.s3_door import S3Door
 from tests.stack.servers import asked_to_tell, environment, eventually, needed, settings
-from tests.toys import paint
+from tests.support import embedded
+from tests.support.toys import paint
 
 ROOT = Path(__file__).parents[2]
 READY_S = 90.0
@@ -133,7 +133,7 @@ class Field:
             "name": "field",
             "data": {"params": {"root": str(self.images)}, "hold_out": ["striped"],
                      "partition": {"name": "by_domain", "params": {"clients_per_domain": 2}}},
-            "model": {"backbone": {"name": "tests.toys:ToyBackbone"}},
+            "model": {"backbone": {"name": "tests.support.toys:ToyBackbone"}},
             "method": {"name": "tests.stack.plugins:Obedient", "params": {"orders": str(self.orders(name).folder)}},
             "rounds": {**rounds, "versions": versions},
             "codec": {"name": "fp16"},
@@ -230,7 +230,7 @@ def stage(s3_server: S3, tmp_path_factory: pytest.TempPathFactory) -> Iterator[F
 @pytest.fixture(scope="module")
 def undisturbed(stage: Field) -> Outcome:
     """What every synchronous run of three versions must end in: computed in one process, without any server."""
-    return here.run(Experiment.model_validate(stage.experiment("undisturbed")), stage.folder / "undisturbed")
+    return embedded.run(Experiment.model_validate(stage.experiment("undisturbed")), stage.folder / "undisturbed")
 
 
 def report(process: Process) -> dict[str, Any]:

@@ -16,7 +16,7 @@ from quorate.workers.methods.feddf import FedDF
 from quorate.workers.methods.perada import PerAda
 from quorate.workers.plugins import load
 from quorate.workers.tensors import Tensors
-from tests.toys import ToyBackbone
+from tests.support.toys import ToyBackbone
 
 
 class Blocking:

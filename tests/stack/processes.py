@@ -11,8 +11,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from urllib.parse import urlsplit
 
-from quorate.infra.child_process import Child
-from quorate.infra.local_servers import Redis, start_redis
+from quorate.infra.local.child_process import Child
+from quorate.infra.local.local_servers import Redis, start_redis
 from tests.stack.servers import eventually
 
 DONE_S = 150.0

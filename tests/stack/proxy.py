@@ -13,7 +13,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 
-from quorate.infra.free_ports import free_port
+from quorate.infra.local.free_ports import free_port
 
 CHUNK = 65_536
 PATIENCE_S = 120.0

@@ -12,7 +12,7 @@ from minio import MinioAdmin
 from minio.credentials import StaticProvider
 
 from quorate.infra.celery_app import make_app
-from quorate.infra.local_servers import S3, Redis, minio, s3_program, start_redis, start_s3, valkey
+from quorate.infra.local.local_servers import S3, Redis, minio, s3_program, start_redis, start_s3, valkey
 from quorate.infra.settings import Settings
 
 T = TypeVar("T")

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import yaml
 
-from quorate.infra.child_process import Child, start, wait_for
-from tests.toys import paint
+from quorate.infra.local.child_process import Child, start, wait_for
+from tests.support.toys import paint
 
 ROOT = Path(__file__).parents[2]
 CLI = [sys.executable, "-m", "quorate.orchestrator.cli.app"]
@@ -24,7 +24,7 @@ def start_site(name: str, folder: Path, env: Mapping[str, str], more_yaml: str =
     own = folder / name
     if not own.exists():
         paint(own / "images", domains=("flat",))
-        site = {"data": {"name": "folder", "params": {"root": "images"}}, "plugins": ["tests.toys:ToyBackbone"]}
+        site = {"data": {"name": "folder", "params": {"root": "images"}}, "plugins": ["tests.support.toys:ToyBackbone"]}
         (own / "site.yaml").write_text(yaml.safe_dump(site) + more_yaml)
     (own / "worker.log").unlink(missing_ok=True)
     env = {**env, "PYTHONPATH": str(ROOT), "QUORATE_CACHE": str(own / "cache")}

@@ -19,8 +19,8 @@ from quorate.infra.access.signed_stream import ANSWERS_PER_S, SignedStream
 from quorate.infra.access.worker_stores import Inbox, SiteState
 from quorate.infra.celery_bus import CeleryBus
 from quorate.infra.clock import WallClock
-from quorate.infra.free_ports import free_port
-from quorate.infra.local_servers import start_redis, valkey
+from quorate.infra.local.free_ports import free_port
+from quorate.infra.local.local_servers import start_redis, valkey
 from quorate.infra.redis_state import RedisState, client
 from quorate.infra.redis_stream import RedisStream
 from quorate.infra.stream import REFUSED, START, Entry, SignedEntry
@@ -30,16 +30,14 @@ from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.simulation.simulator import Simulator
 from quorate.orchestrator.storage.outages import warn_once
 from quorate.schemas.errors import BusError, ConfigError, StoreError
-from quorate.schemas.messages import BlobRef, Ref, Task
 from quorate.schemas.run_records import OpenTask
 from tests.stack.servers import needed
 from tests.stack.sites import exported
-from tests.toys import experiment
+from tests.support.messages import DESCRIBE_TASK
+from tests.support.toys import experiment
 
 pytestmark = pytest.mark.stack
 QUEUE, INBOX, STREAM = "quorate:bus:quorate.site.clinic", inbox("clinic", "r"), "quorate:run:{r}:stream"
-SETTING = Ref(blob=BlobRef(key="k", sha256="0" * 64, size=1))
-TASK = Task(run="r", task_id="t", kind="describe", base=0, deadline_s=1, setting=SETTING, seed=0)
 FORBIDDEN = {
     "take the tasks of others": [f"BRPOP {QUEUE}2 1", f"BRPOP {QUEUE} {QUEUE}2 1", "BRPOP quorate:bus:quorate.pool 1"],
     "read the tasks of others": [f"LRANGE {QUEUE}2 0 -1", "HGETALL quorate:bus:unacked"],
@@ -124,7 +122,7 @@ def test_redis_refuses_a_site_each_forbidden_thing(operator: Operator) -> None:
 
 def test_a_task_is_valid_only_unchanged_and_at_its_site(operator: Operator) -> None:
     (url, key), (_, other) = operator.site(), operator.site("clinic2")
-    CeleryBus(operator.url, WallClock(), operator.loop.keys).send(TASK, "clinic")
+    CeleryBus(operator.url, WallClock(), operator.loop.keys).send(DESCRIBE_TASK, "clinic")
     message = json.loads(operator.connect(url).brpop([QUEUE], 1)[1])
     text, signatures = json.loads(base64.b64decode(message["body"]))[0][0], message["headers"]["signatures"]
     assert key.accepts(text, signatures)
@@ -233,12 +231,12 @@ def test_a_removed_site_is_out_at_once_and_its_earlier_answers_replay(operator: 
     connected.append("r", "manifest", "taken")
     entries(operator.loop)
     connected.append("r", "manifest", "waiting")
-    bus.send(TASK, "clinic")
+    bus.send(DESCRIBE_TASK, "clinic")
     assert operator.type("site remove clinic") == "removed site clinic\n"
     with pytest.raises(StoreError):
         connected.append("r", "manifest", "after")
     with pytest.raises(BusError, match="site clinic has no key"):
-        bus.send(TASK, "clinic")
+        bus.send(DESCRIBE_TASK, "clinic")
     assert [entry.body for entry in entries(operator.new_loop())] == ["taken"]
     assert not operator.redis.exists(QUEUE, INBOX) and not (operator.folder / "sites/clinic.env").exists()
 

@@ -15,8 +15,8 @@ import redis
 
 from quorate.infra.bus import POOL
 from quorate.infra.celery_app import KEYS, TASK, make_app
-from quorate.infra.child_process import Child, start, wait_for
-from quorate.infra.local_servers import S3, Redis, start_redis
+from quorate.infra.local.child_process import Child, start, wait_for
+from quorate.infra.local.local_servers import S3, Redis, start_redis
 from quorate.infra.redis_state import key
 from quorate.infra.runtime import connect, connect_blobs
 from quorate.orchestrator import run as runs
@@ -24,13 +24,13 @@ from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.storage.commits import Commits
 from quorate.schemas.errors import SettingsError
 from quorate.schemas.report import Report
-from tests.checked import whole
-from tests.mutations import mutants, noise
-from tests.runs.here import ignore, run
 from tests.stack.servers import GUEST, environment, settings
-from tests.toys import experiment, paint
-from tests.unit.test_messages import FAILURE, MANIFEST
-from tests.unit.test_messages import TASK as A_TASK
+from tests.support.embedded import ignore, run
+from tests.support.messages import FAILURE, MANIFEST
+from tests.support.messages import TASK as A_TASK
+from tests.support.mutations import mutants, noise
+from tests.support.run_audit import whole
+from tests.support.toys import experiment, paint
 
 pytestmark = pytest.mark.stack
 CLI = [sys.executable, "-m", "quorate.orchestrator.cli.app"]

@@ -18,7 +18,7 @@ import pytest
 import urllib3
 from playwright.sync_api import Browser, HttpCredentials, Page, ViewportSize, expect
 
-from quorate.infra import local_servers
+from quorate.infra.local import local_servers
 from quorate.infra.runtime import connect_blobs
 from quorate.infra.settings import Settings
 from tests.stack.servers import asked_to_tell, needed

@@ -12,19 +12,19 @@ from urllib.parse import urlsplit
 import pytest
 
 from quorate.infra import presigned, proxy
-from quorate.infra.local_servers import S3, Redis
+from quorate.infra.local.local_servers import S3, Redis
 from quorate.infra.runtime import connect, connect_blobs
 from quorate.infra.settings import read
 from quorate.orchestrator import run as runs
 from quorate.orchestrator.experiment.loader import plan
 from quorate.schemas.errors import BlobUnavailable, SettingsError
 from quorate.workers import celery_worker
-from tests.runs.here import ignore
 from tests.stack.proxy import Door
 from tests.stack.servers import settings
 from tests.stack.sites import start_site, wait_until_ready
 from tests.stack.tls import TlsDoor, certificate, relay
-from tests.toys import experiment
+from tests.support.embedded import ignore
+from tests.support.toys import experiment
 
 pytestmark = pytest.mark.stack
 Routes = dict[str, Callable[[], socket.socket]]

@@ -11,10 +11,10 @@ import pytest
 
 from quorate.orchestrator.storage.run_folder import Outcome
 from quorate.schemas.experiment import Experiment
-from tests.runs import here
 from tests.stack.field import SYNC, Field, stage, undisturbed
 from tests.stack.proxy import Hold
 from tests.stack.servers import allowed
+from tests.support import embedded
 
 __all__ = ["stage", "undisturbed"]
 pytestmark = [pytest.mark.stack, pytest.mark.faults]
@@ -64,7 +64,7 @@ def test_killed_at_each_step_of_a_version_it_goes_on_and_ends_as_if_undisturbed(
             stage.reaches(run, version + 1)
     orchestrator.leaves()
     assert max(took.values()) <= allowed(RESUMED_S), took
-    alone = here.run(Experiment.model_validate(stage.experiment(run, versions)), stage.folder / "alone")
+    alone = embedded.run(Experiment.model_validate(stage.experiment(run, versions)), stage.folder / "alone")
     stage.equals(run, alone)
 
 
@@ -91,7 +91,7 @@ def test_what_a_part_keeps_between_versions_survives_the_orchestrator(stage: Fie
         again = stage.resume(part)
         stage.passes_on(part, owner)
     again.leaves()
-    alone = here.run(Experiment.model_validate(stage.experiment(part, **changes)), stage.folder / f"{part}-alone")
+    alone = embedded.run(Experiment.model_validate(stage.experiment(part, **changes)), stage.folder / f"{part}-alone")
     assert stage.outcome(part).report.adapter_sha256 == alone.report.adapter_sha256
 
 

@@ -16,10 +16,10 @@ from quorate.schemas.experiment import Experiment
 from quorate.schemas.messages import Manifest, attempt_id
 from quorate.workers.pipeline import RESIDUAL
 from quorate.workers.tensors import unpack
-from tests.runs import here
 from tests.stack.field import Field, stage, undisturbed
 from tests.stack.processes import Process, sessions
 from tests.stack.servers import allowed, eventually, shown_on
+from tests.support import embedded
 
 __all__ = ["stage", "undisturbed"]
 pytestmark = [pytest.mark.stack, pytest.mark.faults]
@@ -54,7 +54,7 @@ def test_killed_in_training_it_is_done_elsewhere_within_ten_seconds(stage: Field
 def test_what_a_codec_has_kept_back_survives_the_worker_that_held_it(stage: Field) -> None:
     coded = {"codec": {"name": "cvlc", "params": {"bits": 4.0, "groups": 1}}}
     alone = Experiment.model_validate(stage.experiment("coded-alone", **coded))
-    embedded = here.run(alone, stage.folder / "coded-alone")
+    expected = embedded.run(alone, stage.folder / "coded-alone")
     orders = stage.orders("coded")
     with orders.tell("wait", "flat-0", 1) as waiting:
         orchestrator = stage.run("coded", **coded)
@@ -65,7 +65,7 @@ def test_what_a_codec_has_kept_back_survives_the_worker_that_held_it(stage: Fiel
         waiting.unlink()
     orchestrator.leaves()
     assert [name for name, t in kept.items() if name.startswith(RESIDUAL) and t.any()]
-    stage.equals("coded", embedded)  # in whose second version that, and no more, was sent too
+    stage.equals("coded", expected)  # in whose second version that, and no more, was sent too
 
 
 KEEPING: dict[str, dict[str, Any]] = {
@@ -87,7 +87,7 @@ def told(stage: Field, run: str, method: str) -> dict[str, Any]:
 @pytest.mark.parametrize("method", KEEPING)
 def test_what_a_method_remembers_survives_the_worker(stage: Field, method: str) -> None:
     alone = Experiment.model_validate(stage.experiment("alone", **told(stage, f"{method}-alone", method)))
-    embedded = here.run(alone, folder := stage.folder / f"{method}-alone")
+    expected = embedded.run(alone, folder := stage.folder / f"{method}-alone")
     orders = stage.orders(method)
     with orders.tell("wait", "flat-0", 1) as waiting:  # from version 1 on there is something to lose
         orchestrator = stage.run(method, **told(stage, method, method))
@@ -96,7 +96,7 @@ def test_what_a_method_remembers_survives_the_worker(stage: Field, method: str) 
         orders.trains("flat-0", 1, besides=[pid])
         waiting.unlink()
     orchestrator.leaves()
-    stage.equals(method, embedded)
+    stage.equals(method, expected)
     found, expected = private(stage.runtime.blobs, method), private(FileBlobs(folder / "blobs"), "r")
     assert len(found) == 4
     assert found == expected

@@ -6,14 +6,14 @@ from pathlib import Path
 import pytest
 import yaml
 
-from quorate.infra.child_process import Child, start, wait_for
-from quorate.infra.local_servers import S3, Redis
+from quorate.infra.local.child_process import Child, start, wait_for
+from quorate.infra.local.local_servers import S3, Redis
 from quorate.infra.runtime import connect
 from quorate.orchestrator.storage.commits import Commits
 from quorate.schemas.run_records import Commit
-from tests.checked import whole
 from tests.stack.servers import environment, settings
-from tests.toys import paint
+from tests.support.run_audit import whole
+from tests.support.toys import paint
 
 pytestmark = pytest.mark.stack
 CLI = [sys.executable, "-m", "quorate.orchestrator.cli.app"]
@@ -25,7 +25,7 @@ def _worker(name: str, domains: tuple[str, ...], folder: Path, env: dict[str, st
     """The worker of a site that holds the last of its domains out."""
     paint(folder / name / "images", domains=domains)
     data = {"name": "folder", "params": {"root": "images"}, "hold_out": [domains[-1]]}
-    described = {"data": data, "private": "kept", "plugins": ["tests.toys:ToyBackbone"]}
+    described = {"data": data, "private": "kept", "plugins": ["tests.support.toys:ToyBackbone"]}
     (folder / name / "site.yaml").write_text(yaml.safe_dump(described))
     command = [*CLI, "worker", "--site", name, "--data", str(folder / name / "site.yaml")]
     own = {k: v for k, v in env.items() if "S3" not in k and "BLOBS" not in k}
@@ -41,7 +41,7 @@ def test_a_site_whose_worker_starts_late_takes_part_from_then_on(
     latency = {"name": "trace", "params": {"default_s": 1.0}}
     asked = {"name": "tardy", "sites": ["early", "late"], "method": {"name": "fedclip"}, "rounds": rounds,
              "start_s": 15, "evaluate": {"every": 1}, "simulate": {"latency": latency},
-             "model": {"backbone": {"name": "tests.toys:ToyBackbone"}}}  # fmt: skip
+             "model": {"backbone": {"name": "tests.support.toys:ToyBackbone"}}}  # fmt: skip
     (tmp_path / "tardy.yaml").write_text(yaml.safe_dump(asked))
     env = {**environment(redis_server, s3_server, tmp_path / "cache"), "PYTHONPATH": str(ROOT)}
     commits = Commits("tardy", connect(settings(redis_server, s3_server, tmp_path / "cache")).blobs)

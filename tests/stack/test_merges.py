@@ -8,8 +8,8 @@ from quorate.infra.blobs import FileBlobs
 from quorate.orchestrator.storage.commits import Commits
 from quorate.orchestrator.storage.run_folder import Outcome
 from quorate.schemas.experiment import Experiment
-from tests.runs import here
 from tests.stack.field import Field, stage
+from tests.support import embedded
 
 __all__ = ["stage"]
 pytestmark = [pytest.mark.stack, pytest.mark.faults]
@@ -26,7 +26,7 @@ def asked(stage: Field, name: str) -> dict[str, Any]:
 def undisturbed(stage: Field) -> Outcome:
     """The same run in one process."""
     made = Experiment.model_validate(stage.experiment("alone", **asked(stage, "alone")))
-    found = here.run(made, stage.folder / "alone")
+    found = embedded.run(made, stage.folder / "alone")
     assert [e.facts["model"] for e in found.events if e.event == "refined"] == [True] * 3
     return found
 

@@ -17,18 +17,18 @@ import pytest
 import redis
 import yaml
 
-from quorate.infra.child_process import Child, start, wait_for
-from quorate.infra.free_ports import free_ports
-from quorate.infra.local_servers import S3, Redis, answers
+from quorate.infra.local.child_process import Child, start, wait_for
+from quorate.infra.local.free_ports import free_ports
+from quorate.infra.local.local_servers import S3, Redis, answers
 from quorate.infra.runtime import connect_blobs
 from quorate.orchestrator.reports.run_catalog import RunCatalog
 from quorate.orchestrator.storage.commits import Commits
 from quorate.orchestrator.storage.lease import LEASE_S
 from quorate.schemas.timeline import RunTimeline
-from tests import dashboard
-from tests.checked import whole
 from tests.stack.servers import environment, eventually, needed, settings
-from tests.toys import paint
+from tests.support import dashboard
+from tests.support.run_audit import whole
+from tests.support.toys import paint
 
 pytestmark = pytest.mark.stack
 ROOT = Path(__file__).parents[2]
@@ -59,8 +59,8 @@ def experiment(tmp_path: Path) -> Path:
         "name": "watched",
         "data": {"params": {"root": str(paint(tmp_path / "images"))}, "hold_out": ["striped"],
                  "partition": {"name": "by_domain", "params": {"clients_per_domain": 3}}},
-        "model": {"backbone": {"name": "tests.toys:ToyBackbone"}},
-        "method": {"name": "tests.runs.plugins:Poisoned", "params": {"client": "flat-1"}},
+        "model": {"backbone": {"name": "tests.support.toys:ToyBackbone"}},
+        "method": {"name": "tests.support.plugins:Poisoned", "params": {"client": "flat-1"}},
         "rounds": rounds,
         "evaluate": {"every": 2},
         "simulate": {"latency": {"name": "lognormal", "params": {"median_s": 1, "sigma": 1}}, "dropout": 0.2,

@@ -15,7 +15,7 @@ import pytest
 from playwright.sync_api import Browser, FloatRect, Page, ViewportSize, expect
 
 from quorate.orchestrator.reports.html import page as pages
-from tests.unit.test_page import EVENTS, HOSTILE, SECTIONS, renamed, told
+from tests.support.page_data import EVENTS, HOSTILE, SECTIONS, renamed, told
 
 ROOT = Path(__file__).parents[2]
 SCREENSHOT = ROOT / "docs" / "images" / "report.png"

@@ -6,12 +6,12 @@ from pathlib import Path
 import pytest
 
 import quorate
-from quorate.infra.local_servers import s3_program, valkey
+from quorate.infra.local.local_servers import s3_program, valkey
 from quorate.schemas.errors import Cancelled
-from tests.runs.test_python import experiment
 from tests.stack.servers import needed
-from tests.stack.test_runs import up
-from tests.toys import paint
+from tests.support.api_experiments import experiment
+from tests.support.stack_commands import up
+from tests.support.toys import paint
 
 pytestmark = pytest.mark.stack
 

@@ -1,8 +1,6 @@
 """Whole runs through `quorate up`, and with a site that has its own data. Real processes, as a user starts them."""
 
-import os
 import re
-import signal
 import subprocess
 import sys
 from collections.abc import Callable, Iterator
@@ -14,52 +12,15 @@ import pytest
 import yaml
 from safetensors.numpy import load
 
-from quorate.infra.child_process import start, wait_for
-from quorate.infra.local_servers import S3, Redis, s3_program, valkey
+from quorate.infra.local.child_process import start, wait_for
+from quorate.infra.local.local_servers import S3, Redis, s3_program, valkey
 from quorate.infra.runtime import connect
 from quorate.orchestrator.storage.commits import Commits
-from quorate.schemas.report import Report
 from tests.stack.servers import environment, needed, settings
-from tests.toys import paint
+from tests.support.stack_commands import CLI, ROOT, WITHIN_S, quorate, up
+from tests.support.toys import paint
 
 pytestmark = pytest.mark.stack
-CLI = [sys.executable, "-m", "quorate.orchestrator.cli.app"]
-ROOT = Path(__file__).parents[2]
-WITHIN_S = 180.0
-
-
-def quorate(*arguments: str, env: dict[str, str], cwd: Path) -> Report:
-    """A run as a user starts it, and that its history holds; its report from stdout."""
-    report = Report.model_validate_json(_said("run", *arguments, "--json", env=env, cwd=cwd))
-    assert "none missing (finished)" in _said("audit", report.run, env=env, cwd=cwd)
-    return report
-
-
-def _said(*arguments: str, env: dict[str, str], cwd: Path) -> str:
-    done = subprocess.run(
-        [*CLI, *arguments], env={**os.environ, "PYTHONPATH": str(ROOT), **env}, cwd=cwd,
-        capture_output=True, text=True, timeout=WITHIN_S, check=False,
-    )  # fmt: skip
-    assert done.returncode == 0, done.stderr[-3000:]
-    return done.stdout
-
-
-@contextmanager
-def up(folder: Path, workers: int) -> Iterator[dict[str, str]]:
-    """`quorate up` in a folder of its own; the environment that it tells a user to source."""
-    folder.mkdir()
-    env = {"PYTHONPATH": str(ROOT), "QUORATE_CACHE": str(folder.parent / "cache")}
-    child = start("up", [*CLI, "up", "--workers", str(workers)], folder, env=env, cwd=folder)
-    try:
-        wait_for(lambda: "In another shell" in child.log.read_text(), child, WITHIN_S)
-        lines = (folder / ".quorate/up/env").read_text().splitlines()
-        yield dict(line.removeprefix("export ").replace("'", "").split("=", 1) for line in lines)
-        pids = [int(line.split()[0]) for line in (folder / ".quorate/up/pids").read_text().splitlines()]
-        child.process.send_signal(signal.SIGINT)
-        assert child.process.wait(60) == 0, child.log.read_text()
-        assert not [pid for pid in pids if Path(f"/proc/{pid}").exists()], "all that was started is stopped"
-    finally:
-        child.stop(60)
 
 
 @pytest.fixture
@@ -103,7 +64,7 @@ def sites(redis_server: Redis, s3_server: S3, tmp_path: Path) -> Iterator[dict[s
         folder = folders[name] = tmp_path / f"secret-place-of-{name}"
         paint(folder / "images", domains=domains)
         described = {"data": {"name": "folder", "params": {"root": "images"}}, "private": "kept",
-                     "plugins": ["tests.toys:ToyBackbone"]}  # fmt: skip
+                     "plugins": ["tests.support.toys:ToyBackbone"]}  # fmt: skip
         (folder / "site.yaml").write_text(yaml.safe_dump(described))
         command = [*CLI, "worker", "--site", name, "--data", str(folder / "site.yaml")]
         children.append(start(f"site-{name}", command, tmp_path, env={**env, "QUORATE_CACHE": str(folder / "cache")}))
@@ -120,7 +81,7 @@ def test_sites_take_part_and_neither_paths_nor_private_tensors_leave_them(
     rounds = {"versions": 3, "in_flight": 2, "quorum": 2, "floor": 2, "max_staleness": 0}
     asked = {"name": "owners", "sites": list(sites), "codec": {"name": "fp16"},
              "method": {"name": "perada", "params": {"distilled": 0}}, "rounds": rounds,
-             "model": {"backbone": {"name": "tests.toys:ToyBackbone"}}}  # fmt: skip
+             "model": {"backbone": {"name": "tests.support.toys:ToyBackbone"}}}  # fmt: skip
     (tmp_path / "owners.yaml").write_text(yaml.safe_dump(asked))
     env = environment(redis_server, s3_server, tmp_path / "cache")
     with spying(redis_server) as seen:

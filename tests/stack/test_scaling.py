@@ -7,9 +7,9 @@ import pytest
 
 from quorate.orchestrator.storage.commits import Commits
 from quorate.schemas.experiment import Experiment
-from tests.runs import here
 from tests.stack.field import SYNC, Field, stage
 from tests.stack.servers import allowed
+from tests.support import embedded
 
 __all__ = ["stage"]
 pytestmark = [pytest.mark.stack, pytest.mark.faults]
@@ -40,7 +40,7 @@ def test_from_one_worker_to_four_and_back_to_one(stage: Field) -> None:
         second.unlink()
     orchestrator.leaves()
     assert took_s <= allowed(BACK_S)
-    alone = here.run(Experiment.model_validate(stage.experiment("scaled", 6)), stage.folder / "alone")
+    alone = embedded.run(Experiment.model_validate(stage.experiment("scaled", 6)), stage.folder / "alone")
     stage.equals("scaled", alone)
 
 

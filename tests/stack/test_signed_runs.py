@@ -11,7 +11,7 @@ import pytest
 
 from quorate.infra.access.signatures import WorkerKey
 from quorate.infra.access.worker_stores import Inbox
-from quorate.infra.child_process import Child, wait_for
+from quorate.infra.local.child_process import Child, wait_for
 from quorate.infra.redis_state import client
 from quorate.infra.runtime import connect
 from quorate.infra.settings import Settings
@@ -21,13 +21,13 @@ from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.storage.commits import Commits
 from quorate.schemas.messages import ClientResult, Manifest, TaskFailure, to_loop
 from quorate.schemas.run_records import Event
-from tests.checked import whole
-from tests.runs.here import ignore
 from tests.stack.servers import eventually
 from tests.stack.sites import CLI, ROOT, exported, start_site, wait_until_ready
-from tests.stack.test_access import TASK
-from tests.stack.test_up import up
-from tests.toys import experiment
+from tests.support.embedded import ignore
+from tests.support.messages import DESCRIBE_TASK
+from tests.support.run_audit import whole
+from tests.support.toys import experiment
+from tests.support.up_process import up
 
 pytestmark = pytest.mark.stack
 SITES = ("archive", "clinic")
@@ -76,7 +76,7 @@ def test_the_private_experiment_runs_with_noise_masks_and_signatures(stack: Stac
     report = json.loads(stack.type("run", str(ROOT / "experiments/private.yaml"), "--set=rounds.versions=2", "--json"))
     assert (report["status"], report["version"]) == ("finished", 2) and 0 < report["privacy"]["epsilon"] <= 8
     assert (stack.up / "key-holder.log").read_text().count("masks summed") == 2
-    connect(stack.settings.model_copy(update={"keys": ""})).bus.send(TASK, None)
+    connect(stack.settings.model_copy(update={"keys": ""})).bus.send(DESCRIBE_TASK, None)
     eventually(lambda: "without a valid signature" in (stack.up / "worker-1.log").read_text(), "it is discarded")
 
 
@@ -96,7 +96,7 @@ def private_plan() -> Plan:
 
 
 def test_a_site_does_not_run_an_unsigned_task(stack: Stack, workers: dict[str, Child]) -> None:
-    connect(stack.settings.model_copy(update={"keys": ""})).bus.send(TASK, "clinic")
+    connect(stack.settings.model_copy(update={"keys": ""})).bus.send(DESCRIBE_TASK, "clinic")
     wait_for(lambda: "without a valid signature" in workers["clinic"].log.read_text(), workers["clinic"])
 
 

@@ -5,10 +5,10 @@ from pathlib import Path
 import pytest
 import yaml
 
-from quorate.infra.local_servers import s3_program, valkey
+from quorate.infra.local.local_servers import s3_program, valkey
 from tests.stack.servers import needed
-from tests.stack.test_runs import quorate, up
-from tests.toys import paint
+from tests.support.stack_commands import quorate, up
+from tests.support.toys import paint
 
 pytestmark = pytest.mark.stack
 

@@ -15,18 +15,18 @@ import pytest
 import torch
 from torch import nn
 
-from quorate.infra.child_process import Child, start, wait_for
-from quorate.infra.local_servers import S3, Redis
+from quorate.infra.local.child_process import Child, start, wait_for
+from quorate.infra.local.local_servers import S3, Redis
 from quorate.infra.runtime import connect
 from quorate.orchestrator import run as runs
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.storage.run_folder import Outcome
 from quorate.workers.methods.fedclip import FedClip
 from quorate.workers.setting import Setting
-from tests.runs.here import ignore
 from tests.stack.proxy import CHUNK, Door
 from tests.stack.servers import environment, settings
-from tests.toys import experiment, paint
+from tests.support.embedded import ignore
+from tests.support.toys import experiment, paint
 
 pytestmark = pytest.mark.stack
 ROOT = Path(__file__).parents[2]

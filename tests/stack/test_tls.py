@@ -11,8 +11,8 @@ from urllib.parse import urlsplit
 import pytest
 
 from quorate.infra import presigned
-from quorate.infra.child_process import Child, start, wait_for
-from quorate.infra.local_servers import S3, Redis
+from quorate.infra.local.child_process import Child, start, wait_for
+from quorate.infra.local.local_servers import S3, Redis
 from quorate.infra.runtime import connect, connect_blobs
 from quorate.infra.settings import Settings
 from quorate.orchestrator import run as runs
@@ -21,11 +21,11 @@ from quorate.orchestrator.storage.commits import Commits
 from quorate.orchestrator.storage.outages import with_retries
 from quorate.schemas.errors import BlobUnavailable, SettingsError
 from quorate.workers import celery_worker
-from tests.checked import whole
-from tests.runs.here import ignore, run
 from tests.stack.servers import environment, settings
 from tests.stack.tls import TlsDoor, certificate
-from tests.toys import experiment, paint
+from tests.support.embedded import ignore, run
+from tests.support.run_audit import whole
+from tests.support.toys import experiment, paint
 
 pytestmark = pytest.mark.stack
 ROOT = Path(__file__).parents[2]

@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 from rich.console import Console
 
-from quorate.infra.local_servers import s3_program, valkey
+from quorate.infra.local.local_servers import s3_program, valkey
 from scripts.chaos import FaultInjector, chaos
 from scripts.chaos_stack import ChaosStack
 from scripts.soak import soak

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from quorate.infra.child_process import Child, start, wait_for
-from quorate.infra.local_servers import s3_program, valkey
+from quorate.infra.local.child_process import Child, start, wait_for
+from quorate.infra.local.local_servers import s3_program, valkey
 from tests.stack.servers import needed
 
 pytestmark = pytest.mark.stack

@@ -7,42 +7,18 @@ import shlex
 import signal
 import subprocess
 import sys
-import time
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
 import urllib3
 
-from quorate.infra.free_ports import free_port, free_ports
-from quorate.infra.local_flower import Flower
-from quorate.infra.local_servers import Redis, s3_program, valkey
+from quorate.infra.local.free_ports import free_port, free_ports
+from quorate.infra.local.local_flower import Flower
+from quorate.infra.local.local_servers import Redis
 from quorate.infra.site_access import site_access
-from tests.stack.servers import needed
+from tests.support.up_process import UP, WITHIN_S, eventually, said, up
 
 pytestmark = pytest.mark.stack
-WITHIN_S = 120.0
-UP = [sys.executable, "-m", "quorate.orchestrator.cli.app", "up", "--workers", "1"]
-
-
-@contextmanager
-def up(folder: Path, *options: str) -> Iterator[subprocess.Popen[bytes]]:
-    """A running `quorate up` in a folder, once it says what to type."""
-    needed(valkey(), "Valkey"), needed(s3_program(), "MinIO")
-    clean = {name: value for name, value in os.environ.items() if not name.startswith("QUORATE_")}
-    with (folder / "out").open("wb") as out:
-        process = subprocess.Popen(
-            [*UP, *options], cwd=folder, stdout=out, stderr=out, env=clean, start_new_session=True
-        )
-    try:
-        eventually(lambda: "Ctrl-C stops" in said(folder) or process.poll() is not None, "it is up")
-        assert process.poll() is None, said(folder)
-        yield process
-    finally:
-        if process.poll() is None:
-            process.send_signal(signal.SIGINT)
-            process.wait(60)
 
 
 def test_what_it_prints_works_and_ctrl_c_leaves_nothing(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -112,10 +88,6 @@ def waiting(folder: Path) -> str:
     return done.stdout.strip()
 
 
-def said(folder: Path) -> str:
-    return (folder / "out").read_text()
-
-
 def read_pids(folder: Path) -> dict[int, str]:
     lines = (folder / ".quorate/up/pids").read_text().splitlines()
     return {int(pid): name for pid, name in (line.split() for line in lines)}
@@ -127,10 +99,3 @@ def secrets_of(env: dict[str, str]) -> list[str]:
 
 def socket_of(env: dict[str, str]) -> Path:
     return Path(shlex.split(env["QUORATE_BUS"])[0].removeprefix("unix://").partition("?")[0])
-
-
-def eventually(fact: Callable[[], bool], what: str) -> None:
-    until = time.monotonic() + WITHIN_S
-    while not fact():
-        assert time.monotonic() < until, f"not within {WITHIN_S} s: {what}"
-        time.sleep(0.05)

@@ -16,10 +16,10 @@ import urllib3
 from quorate.infra.bus import LARGEST, POOL
 from quorate.infra.celery_app import TASK, make_app
 from quorate.infra.celery_bus import CeleryBus
-from quorate.infra.child_process import Child, start, wait_for
 from quorate.infra.clock import WallClock
-from quorate.infra.free_ports import free_port
-from quorate.infra.local_servers import S3, Redis, answers, start_redis
+from quorate.infra.local.child_process import Child, start, wait_for
+from quorate.infra.local.free_ports import free_port
+from quorate.infra.local.local_servers import S3, Redis, answers, start_redis
 from quorate.infra.runtime import Runtime, connect
 from quorate.infra.stream import START, Entry
 from quorate.schemas.base import canonical
@@ -28,7 +28,7 @@ from quorate.schemas.experiment import Data, Experiment, Setting
 from quorate.schemas.messages import ClientSlot, Description, Manifest, Task, TaskFailure
 from quorate.workers import celery_worker
 from tests.stack.servers import allowed, asked_to_tell, environment, eventually, settings, shown_on
-from tests.toys import Office, experiment, paint
+from tests.support.toys import Office, experiment, paint
 
 pytestmark = pytest.mark.stack
 WITHIN_S = 120.0
@@ -261,7 +261,7 @@ def test_a_task_whose_grants_expired_in_the_queue_is_not_begun(stack: Stack, ima
 def test_a_site_serves_its_own_queue_with_its_own_data(stack: Stack, tmp_path: Path) -> None:
     paint(tmp_path / "own", domains=("ward",))
     (tmp_path / "site.yaml").write_text(
-        "data: {name: folder, params: {root: own}}\nplugins: ['tests.toys:ToyBackbone']\n"
+        "data: {name: folder, params: {root: own}}\nplugins: ['tests.support.toys:ToyBackbone']\n"
     )
     worker = stack.worker("--site", "clinic", "--data", str(tmp_path / "site.yaml"))
     entry = stack.answer(stack.send(stack.describe(experiment()), site="clinic"))

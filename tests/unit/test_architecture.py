@@ -9,6 +9,7 @@ import ast
 import functools
 import json
 import os
+import re
 import subprocess
 import sys
 from collections.abc import Callable, Iterator
@@ -40,6 +41,9 @@ FOLDERS: dict[str, tuple[str, ...]] = {
     "api": ("experiment", "export", "formatting", "monitoring", "privacy", "reports", "run", "status_line", "storage"),
 }
 """What each part of the orchestrator may import of the others. `cli` may import all of them."""
+
+IMAGE_FOLDERS = ("workers.pixels", "workers.models", "workers.data")
+"""These too may import only what stands left of them."""
 
 HOMES = {
     **dict.fromkeys(("celery", "kombu", "billiard", "flower", "redis", "minio"), ("infra",)),
@@ -97,6 +101,13 @@ def _part(name: str) -> str:
     return rest.partition(".")[0] if top == "orchestrator" else ""
 
 
+def towards_pixels(module: str, source: str) -> list[str]:
+    """Imports of one of IMAGE_FOLDERS that stands further to the right."""
+    names = sorted({name for name, _ in _imports(source)})
+    later = [IMAGE_FOLDERS[i + 1 :] for i, folder in enumerate(IMAGE_FOLDERS) if _within(module, (folder,))]
+    return [n for folders in later for n in names if _within(n, folders)]
+
+
 def at_home(module: str, source: str) -> list[str]:
     """Imports of a library outside the packages that may."""
     names = {name for name, _ in _imports(source)}
@@ -141,7 +152,7 @@ def _within(module: str, homes: tuple[str, ...]) -> bool:
 
 
 Rule = Callable[[str, str], list[str]]
-RULES: tuple[Rule, ...] = (leftwards, between_folders, at_home, lazily, alone, short, synchronous)
+RULES: tuple[Rule, ...] = (leftwards, between_folders, towards_pixels, at_home, lazily, alone, short, synchronous)
 
 
 @pytest.mark.parametrize("rule", RULES, ids=lambda rule: rule.__name__)
@@ -160,6 +171,8 @@ def test_every_module_keeps_the_rule(rule: Rule) -> None:
         (leftwards, "workers.execution.worker", "from . import tensors"),
         (between_folders, "orchestrator.reports.summary", "from quorate.orchestrator.engine import loop"),
         (between_folders, "orchestrator.engine.loop", "def f():\n    from quorate.orchestrator.run import execute"),
+        (towards_pixels, "workers.models._base", "from quorate.workers.data.images import Images"),
+        (towards_pixels, "workers.pixels.decoding", "from quorate.workers import models"),
         (at_home, "workers.execution.worker", "import redis"),
         (at_home, "orchestrator.engine.publisher", "def f():\n    from celery import Celery"),
         (at_home, "orchestrator.engine.publisher", "from kombu.exceptions import OperationalError"),
@@ -189,6 +202,7 @@ def test_a_rule_catches_what_it_forbids(rule: Rule, module: str, source: str) ->
         (leftwards, "orchestrator.run", "import quorate.schemas.base, quorate.infra.blobs, quorate.workers.tensors"),
         (between_folders, "orchestrator.engine.loop", "from quorate.orchestrator.storage import lease"),
         (between_folders, "orchestrator.cli.run", "from quorate.orchestrator.engine import loop"),
+        (towards_pixels, "workers.data.features", "from quorate.workers.models._base import Backbone"),
         (at_home, "infra.redis_state", "import redis"),
         (at_home, "workers.models._clip", "def f():\n    import open_clip"),
         (lazily, "workers.models._clip", "def f():\n    import open_clip"),
@@ -204,6 +218,22 @@ def test_a_rule_allows_what_is_right(rule: Rule, module: str, source: str) -> No
 
 def test_the_list_of_longer_ones_names_nothing_that_is_short_enough() -> None:
     assert {name for module, source in _sources().items() for name in too_long(module, source)} >= LONGER
+
+
+def test_no_test_file_is_imported() -> None:
+    """Not as a plugin either, and not by a program in a string. A file may name its own plugins."""
+    named = {
+        (path.name, name)
+        for folder in ("tests", "benchmarks", "scripts")
+        for path in (ROOT / folder).rglob("*.py")
+        for name in _test_modules(path.read_text())
+        if ROOT / f"{name.replace('.', '/')}.py" != path
+    }
+    assert named == set(), "move what tests share to tests/support/"
+
+
+def _test_modules(source: str) -> list[str]:
+    return re.findall(r"\btests(?:\.\w+)*\.test_\w+", source.replace(" import test_", ".test_"))
 
 
 FRESH = """

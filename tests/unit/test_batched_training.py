@@ -23,7 +23,7 @@ from quorate.workers.method import Client, Examples, Update
 from quorate.workers.setting import Setting
 from quorate.workers.tensors import Tensors, generator
 from quorate.workers.training import PADDING, Penalty, Recipe, contrastive, fit
-from tests.toys import client, examples, setting
+from tests.support.toys import client, examples, setting
 
 SIZES = (70, 1, 32, 33, 5, 64, 40, 0)
 """Numbers of images: two full batches and a rest, one image, exactly one batch, one and a rest of one, ... and none."""

@@ -13,7 +13,7 @@ from benchmarks.gpu import Card, Rate, line, measure, section
 from benchmarks.machine import here
 from quorate import __version__
 from scripts import bench_gpu
-from tests.simulated_gpu import CUDA, simulated_gpu
+from tests.support.simulated_gpu import CUDA, simulated_gpu
 
 
 def test_it_runs_on_a_processor_as_small_as_can_be(tmp_path: Path) -> None:

@@ -41,7 +41,7 @@ from quorate.workers.method import Examples
 from quorate.workers.models.tiny import Tiny
 from quorate.workers.tensors import generator
 from quorate.workers.training import fit
-from tests.toys import ToyBackbone
+from tests.support.toys import ToyBackbone
 
 
 def asked(version: int, wall: float) -> Event:

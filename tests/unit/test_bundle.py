@@ -20,19 +20,17 @@ from quorate.orchestrator.experiment import starting_model
 from quorate.orchestrator.export import bundle, model_card
 from quorate.orchestrator.storage import run_folder
 from quorate.orchestrator.storage.run_folder import read_report
-from quorate.schemas.adapter import AdapterFacts
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import ConfigError
-from quorate.schemas.report import Accuracies, Report
-from quorate.schemas.run_records import Event
-from quorate.workers.adapter_file import read_adapter
 from quorate.workers.adapters.lora import Lora
 from quorate.workers.data.owners import read_owners
+from quorate.workers.inference.adapter_file import read_adapter
 from quorate.workers.models import _export
-from tests.dicom_files import dicom
-from tests.odd_images import picture, png, saved, tiff
-from tests.runs import here
-from tests.toys import experiment, paint
+from tests.support import embedded
+from tests.support.card_data import DESCRIBED, event, told
+from tests.support.dicom_files import dicom
+from tests.support.odd_images import picture, png, saved, tiff
+from tests.support.toys import experiment, paint
 
 ROOT = Path(__file__).parents[2]
 ROUNDS = {"versions": 1, "in_flight": 2, "quorum": 2, "floor": 1}
@@ -87,7 +85,7 @@ def ran(folder: Path, name: str, method: dict[str, object], backbone: dict[str, 
     """The folder of a run's result."""
     changes = {"method": method, "model": {"backbone": backbone}, "rounds": ROUNDS, "evaluate": {"every": 0}}
     asked = experiment(folder / "images", **changes)
-    return run_folder.save(here.run(asked, folder / name, name=name), asked, folder / "runs")
+    return run_folder.save(embedded.run(asked, folder / name, name=name), asked, folder / "runs")
 
 
 def exported(folder: Path, name: str, method: dict[str, object], backbone: dict[str, object]) -> Path:
@@ -192,7 +190,7 @@ def test_it_holds_no_path_of_an_adapters_own_backbone(
         folder / "images", method={"name": method, "params": params}, model={}, rounds=ROUNDS,
         public={"name": "shapes", "params": {"per_class": 3}},
     )  # fmt: skip
-    run = run_folder.save(here.run(asked, tmp_path), asked, tmp_path / "runs")
+    run = run_folder.save(embedded.run(asked, tmp_path), asked, tmp_path / "runs")
     monkeypatch.setenv("QUORATE_BLOBS", f"file:{tmp_path / 'blobs'}")
     images = sorted((folder / "images").rglob("*.png"))[:1]
     for client in ("flat-0", "noisy-0"):
@@ -249,7 +247,7 @@ def test_a_folder_that_is_there_is_not_touched(folder: Path, tmp_path: Path) -> 
 
 
 def test_what_cannot_be_exported_leaves_nothing(folder: Path, tmp_path: Path) -> None:
-    toy = "tests.toys:ToyBackbone"
+    toy = "tests.support.toys:ToyBackbone"
     run = ran(folder, "toy", {"name": "fedclip"}, {"name": toy})
     with pytest.raises(ConfigError, match="not a CLIP of open_clip"):
         bundle.export(str(run), tmp_path / "out" / "made", plugins=[toy])
@@ -356,7 +354,7 @@ def test_where_the_clients_own_models_do_not_lie_it_is_said(
     alone: Path, folder: Path, tmp_path: Path, name: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     asked = experiment(folder / "images", method={"name": "local_only"}, rounds=ROUNDS, seed=1)
-    here.run(asked, tmp_path, name=name)  # under the same name too it is another run
+    embedded.run(asked, tmp_path, name=name)  # under the same name too it is another run
     monkeypatch.setenv("QUORATE_BLOBS", f"file:{tmp_path / 'blobs'}")
     bundle.export(str(alone), tmp_path / "made")
     assert model_card.PERSONAL_MISSING in (tmp_path / "made" / "README.md").read_text()
@@ -366,30 +364,6 @@ def test_where_the_clients_own_models_do_not_lie_it_is_said(
 # --- the card
 
 
-def event(name: str, client: str | None = None, version: int = 0, **facts: object) -> Event:
-    return Event(event=name, at=0, wall=0, version=version, client=client, facts=facts)
-
-
-def told(*events: Event, **changes: object) -> model_card.CardData:
-    facts: dict[str, object] = {
-        "method": {"name": "fedclip"}, "classes": ["cat", "dog"], "prompts": ["a {}"], "backbone": {"name": "tiny"},
-        "backbone_fingerprint": "0" * 64, "run": "r", "version": 1, "sha256": "1" * 64,
-    }  # fmt: skip
-    report = Report(
-        run="r", status="finished", version=1, seconds=1, accuracy=Accuracies(), bytes_up=0, bytes_down=0,
-        wasted_share=0, mean_staleness=0, ledger={}, closed_without={}, encodes=0, adapter_sha256=None, seed=0,
-        code_version="0", backbone_fingerprint="",
-    )  # fmt: skip
-    return model_card.CardData(AdapterFacts.model_validate(facts | changes), report, events, None, 4_000)
-
-
-SPLIT = {"train": 6, "val": 2, "test": 4}
-DESCRIBED = event(
-    "described",
-    clients={"a": SPLIT, "b": SPLIT},
-    held_out=["s"],
-    domains={"a": ("photo",), "b": ("photo",), "s": ("sketch",)},
-)
 EVALUATED = (
     event("evaluated", "a", 0, accuracy=0.25, zero_shot=0.25, examples=4.0),
     event("evaluated", "b", 0, accuracy=0.5, zero_shot=0.5, examples=4.0),

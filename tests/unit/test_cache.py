@@ -14,7 +14,7 @@ from quorate.schemas.errors import ConfigError
 from quorate.workers.data.feature_cache.claims import EncodingClaims
 from quorate.workers.data.feature_cache.sqlite_store import SqliteStore
 from quorate.workers.data.features import Features
-from tests.toys import ToyBackbone, paint
+from tests.support.toys import ToyBackbone, paint
 
 DAY_S = 86_400
 

@@ -9,7 +9,7 @@ from PIL import Image
 
 from quorate.orchestrator.api import findings
 from quorate.orchestrator.cli.app import quorate
-from tests.toys import paint
+from tests.support.toys import paint
 
 
 @pytest.fixture
@@ -19,7 +19,7 @@ def here(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     document = {
         "name": "toy",
         "data": {"params": {"root": "images"}, "partition": {"name": "by_domain"}},
-        "model": {"backbone": {"name": "tests.toys:ToyBackbone"}},
+        "model": {"backbone": {"name": "tests.support.toys:ToyBackbone"}},
         "method": {"name": "fedclip"},
         "rounds": {"in_flight": 3, "quorum": 3, "floor": 3},
     }

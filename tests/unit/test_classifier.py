@@ -14,15 +14,15 @@ from quorate.orchestrator.storage import run_folder
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import ConfigError, PluginError
 from quorate.schemas.experiment import Data
-from quorate.workers import classifier as module
-from quorate.workers.adapter_file import LARGEST, of_group, read_adapter
-from quorate.workers.classifier import Probabilities, Unreadable, classifier
 from quorate.workers.data.owners import read_owners
+from quorate.workers.inference import classifier as module
+from quorate.workers.inference.adapter_file import LARGEST, of_group, read_adapter
+from quorate.workers.inference.classifier import Probabilities, Unreadable, classifier
 from quorate.workers.tensors import Tensors, fingerprint, metadata, pack, unpack
-from tests.runs import here
-from tests.toys import experiment, paint
+from tests.support import embedded
+from tests.support.toys import experiment, paint
 
-TOY = ("tests.toys:ToyBackbone",)
+TOY = ("tests.support.toys:ToyBackbone",)
 ROUNDS = {"versions": 2, "in_flight": 2, "quorum": 2, "floor": 1}
 
 
@@ -36,7 +36,7 @@ def adapter(images: Path, tmp_path_factory: pytest.TempPathFactory) -> Path:
     """The adapter file of a run on the painted images."""
     root = tmp_path_factory.mktemp("run")
     asked = experiment(images, rounds=ROUNDS)
-    return run_folder.save(here.run(asked, root), asked, root / "runs") / "adapter.safetensors"
+    return run_folder.save(embedded.run(asked, root), asked, root / "runs") / "adapter.safetensors"
 
 
 def in_pairs(images: Path) -> Data:
@@ -52,7 +52,7 @@ def test_it_is_as_accurate_on_each_owners_images_as_the_report_says(
     images: Path, tmp_path: Path, method: dict[str, object]
 ) -> None:
     asked = experiment(images, rounds=ROUNDS, method=method, codec={"name": "fp16"})
-    outcome = here.run(asked, tmp_path)
+    outcome = embedded.run(asked, tmp_path)
     folder = run_folder.save(outcome, asked, tmp_path / "runs")
     made = classifier(read_adapter(folder / "adapter.safetensors"), tmp_path / "other cache", TOY)
     assert asked.data is not None
@@ -71,7 +71,7 @@ def test_it_is_as_accurate_on_each_owners_images_as_the_report_says(
 def test_of_several_groups_the_one_for_visitors_is_taken_unless_another_is_named(images: Path, tmp_path: Path) -> None:
     method, rounds = {"name": "licfl", "params": {"cohorts": 2}}, {**ROUNDS, "versions": 3, "in_flight": 3, "quorum": 3}
     asked = experiment(images, rounds=rounds, method=method).model_copy(update={"data": in_pairs(images)})
-    outcome = here.run(asked, tmp_path)
+    outcome = embedded.run(asked, tmp_path)
     read = read_adapter(run_folder.save(outcome, asked, tmp_path / "runs") / "adapter.safetensors")
     for group in (None, "all", "cohort-0", "cohort-1", "visitors"):
         chosen = of_group(read, group)
@@ -237,7 +237,7 @@ def test_a_folder_a_pipe_and_nothing_are_refused(tmp_path: Path) -> None:
     ("edit", "words"),
     [
         (put("backbone_fingerprint", "0" * 64), ["000000000000", "weights"]),
-        (put("backbone", {"name": "tests.toys:ToyBackbone", "params": {"seed": 1}}), ["here is"]),
+        (put("backbone", {"name": "tests.support.toys:ToyBackbone", "params": {"seed": 1}}), ["here is"]),
         (put("method", {"name": "fedavg"}), ["do not fit method fedavg"]),
         (put("method", {"name": "fedclap"}), ["did you mean 'fedclip'?"]),
         (put("method", {"name": "fedclip", "params": {"lr": "fast"}}), ["lr"]),
@@ -277,7 +277,7 @@ def other_tensors(tensors: Tensors, told: dict[str, str]) -> None:
         (put("classes", ["amber", "green", "blue"]), "classes"),
         (put("prompts", ["{}"]), "prompts"),
         (put("method", {"name": "fedavg", "params": {"adapter": "gate"}}), "method"),
-        (put("backbone", {"name": "tests.toys:ToyBackbone", "params": {"seed": 0}}), "backbone"),
+        (put("backbone", {"name": "tests.support.toys:ToyBackbone", "params": {"seed": 0}}), "backbone"),
         (put("backbone_fingerprint", "0" * 64), "backbone_fingerprint"),
         (put("version", 1), "version"),
         (put("run", "another"), "run"),

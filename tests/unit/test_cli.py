@@ -4,13 +4,10 @@ Every command runs in a process of its own: a child of one that has imported tor
 """
 
 import json
-import os
 import re
 import shutil
 import subprocess
 import sys
-from collections.abc import Callable, Iterator
-from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
@@ -26,81 +23,10 @@ from quorate.schemas.run_records import Event
 from quorate.schemas.timeline import RunTimeline, TimelineRound
 from quorate.workers.plugins import names
 from quorate.workers.tensors import metadata
-from tests.toys import ToyBackbone, paint
+from tests.support.command_line import Quorate, Said, clean_environment, file, images, quorate
+from tests.support.toys import ToyBackbone
 
-ROOT = Path(__file__).parents[2]
-
-SERVER = """
-import json, os, sys, traceback
-from quorate.orchestrator.api import launcher
-from quorate.orchestrator.cli import app
-
-def work(job):
-    os.chdir(job["cwd"])
-    os.environ.update(job["env"])
-    for number, file in ((1, job["out"]), (2, job["err"])):
-        os.dup2(os.open(file, os.O_WRONLY | os.O_CREAT | os.O_TRUNC), number)
-    sys.argv = ["quorate", *job["argv"]]
-    code = 0
-    try:
-        app.main()
-    except SystemExit as e:
-        code = e.code or 0
-    except BaseException:
-        traceback.print_exc()
-        code = 99
-    sys.stdout.flush()
-    sys.stderr.flush()
-    os._exit(code)
-
-for line in sys.stdin:
-    pid = os.fork()
-    if pid == 0:
-        work(json.loads(line))
-    print(os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1]), flush=True)
-"""
-
-
-@dataclass(frozen=True)
-class Said:
-    """What a command left: exit code, stdout and stderr."""
-
-    code: int
-    out: str
-    err: str
-
-
-Quorate = Callable[..., Said]
-
-
-def _clean() -> dict[str, str]:
-    kept = {k: v for k, v in os.environ.items() if not k.startswith("QUORATE_")}
-    return {**kept, "PYTHONPATH": str(ROOT), "COLUMNS": "120", "OMP_NUM_THREADS": "1"}
-
-
-@pytest.fixture(scope="module")
-def server() -> Iterator[subprocess.Popen[str]]:
-    command = [sys.executable, "-W", "ignore", "-c", SERVER]
-    with subprocess.Popen(command, stdin=-1, stdout=-1, text=True, env=_clean(), cwd=ROOT) as process:
-        yield process
-        assert process.stdin is not None
-        process.stdin.close()
-
-
-@pytest.fixture
-def quorate(server: subprocess.Popen[str], tmp_path: Path) -> Quorate:
-    assert server.stdin is not None and server.stdout is not None
-
-    def ask(*argv: str, **env: str) -> Said:
-        assert server.stdin is not None and server.stdout is not None
-        files = {"out": str(tmp_path / "stdout.log"), "err": str(tmp_path / "stderr.log")}
-        env = {"QUORATE_CACHE": str(tmp_path / "cache"), **env}
-        server.stdin.write(json.dumps({"argv": argv, "cwd": str(tmp_path), "env": env, **files}) + "\n")
-        server.stdin.flush()
-        code = int(server.stdout.readline())
-        return Said(code, Path(files["out"]).read_text(), Path(files["err"]).read_text())
-
-    return ask
+__all__ = ["file", "images", "quorate"]
 
 
 def _mistake(said: Said, *words: str, code: int = 2) -> None:
@@ -112,26 +38,6 @@ def _mistake(said: Said, *words: str, code: int = 2) -> None:
         assert word in line
 
 
-@pytest.fixture(scope="module")
-def images(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    return paint(tmp_path_factory.mktemp("toy") / "images", per_class=5)
-
-
-@pytest.fixture
-def file(images: Path, tmp_path: Path) -> Path:
-    """An experiment on toy images that ends at version 1."""
-    document = {
-        "name": "toy",
-        "data": {"params": {"root": str(images)}, "hold_out": ["striped"], "partition": {"name": "by_domain"}},
-        "model": {"backbone": {"name": "tests.toys:ToyBackbone"}},
-        "method": {"name": "fedclip"},
-        "rounds": {"versions": 1, "in_flight": 2, "quorum": 2, "floor": 2, "retries": 0},
-    }
-    path = tmp_path / "toy.yaml"
-    path.write_text(yaml.safe_dump(document))
-    return path
-
-
 # --- looking
 
 
@@ -139,7 +45,9 @@ def test_the_installed_command_prints_its_version(tmp_path: Path) -> None:
     command = shutil.which("quorate", path=str(Path(sys.executable).parent))
     assert command is not None
     for word in ("version", "--version"):
-        ran = subprocess.run([command, word], cwd=tmp_path, env=_clean(), capture_output=True, text=True, check=False)
+        ran = subprocess.run(
+            [command, word], cwd=tmp_path, env=clean_environment(), capture_output=True, text=True, check=False
+        )
         assert (ran.returncode, ran.stdout, ran.stderr) == (0, __version__ + "\n", "")
 
 
@@ -321,10 +229,11 @@ def test_a_backbone_that_cannot_be_had_is_one_line_before_anything_is_made(
 @pytest.mark.parametrize(
     ("backbone", "method", "words"),
     [
-        ("tests.toys:ToyBackbone", "fedavg, params: {adapter: {name: lora, params: {targets: [attn]}}}",
+        ("tests.support.toys:ToyBackbone", "fedavg, params: {adapter: {name: lora, params: {targets: [attn]}}}",
          ["no matrix of this image tower matches attn", "its matrices: 1.weight"]),
-        ("tests.toys:ToyBackbone", "fedavg, params: {adapter: {name: lora, params: {targets: [1.weight]}}}", []),
-        ("tests.toys:Speechless", "promptfl", ["this text tower has no words"]),
+        ("tests.support.toys:ToyBackbone", "fedavg, params: {adapter: {name: lora, params: {targets: [1.weight]}}}",
+         []),
+        ("tests.support.toys:Speechless", "promptfl", ["this text tower has no words"]),
     ],
 )  # fmt: skip
 def test_what_a_tower_does_not_hold_is_one_line_before_anything_is_made(
@@ -347,7 +256,7 @@ def test_check_prints_the_resolved_experiment_and_what_the_data_hold(quorate: Qu
     assert "# flat-0: 15 images of 3 classes: 9 train, 3 val, 3 test" in said.out.splitlines()
     assert "# striped: 15 images of 3 classes: held out, 15 test" in said.out.splitlines()
     fingerprint = ToyBackbone(ToyBackbone.Params()).fingerprint
-    assert f"# backbone tests.toys:ToyBackbone: fingerprint {fingerprint[:12]}" in said.out.splitlines()
+    assert f"# backbone tests.support.toys:ToyBackbone: fingerprint {fingerprint[:12]}" in said.out.splitlines()
 
 
 def test_a_run_leaves_a_folder_that_report_and_runs_show_again(quorate: Quorate, file: Path) -> None:
@@ -389,7 +298,7 @@ def test_a_run_leaves_a_folder_that_report_and_runs_show_again(quorate: Quorate,
 
 
 def test_predict_classifies_what_can_be_read_and_names_what_cannot(quorate: Quorate, file: Path, images: Path) -> None:
-    toy = ("--plugin", "tests.toys:ToyBackbone")
+    toy = ("--plugin", "tests.support.toys:ToyBackbone")
     assert quorate("run", str(file), "--name", "seen", "--json").code == 0
     folder = shutil.copytree(images / "flat", file.parent / "mine")
     (folder / "blue" / "cut.png").write_bytes((folder / "blue" / "000.png").read_bytes()[:40])
@@ -411,7 +320,7 @@ def test_predict_classifies_what_can_be_read_and_names_what_cannot(quorate: Quor
         assert sum(t["probability"] for t in image["top"]) == pytest.approx(1, abs=1e-5)
     whole = quorate("predict", "runs/seen/adapter.safetensors", "mine/amber", *toy)
     assert (whole.code, whole.err, len(whole.out.splitlines())) == (0, "", 5)
-    _mistake(quorate("predict", "seen", "mine"), "tests.toys:ToyBackbone", "--plugin")
+    _mistake(quorate("predict", "seen", "mine"), "tests.support.toys:ToyBackbone", "--plugin")
     _mistake(quorate("export", "seen", "--to", "made", *toy), "ToyBackbone", "open_clip")
     _mistake(quorate("predict", "runs/seen/report.json", "mine", *toy), "runs/seen/report.json is not an adapter")
     assert not (file.parent / "made").exists()

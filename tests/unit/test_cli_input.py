@@ -8,8 +8,8 @@ import pytest
 from quorate.infra.bus import LONGEST_S
 from quorate.infra.celery_app import VISIBILITY_S
 from quorate.infra.celery_bus import KILL_AFTER_S
-from quorate.infra.free_ports import free_port
-from tests.unit.test_cli import Quorate, Said, file, images, quorate, server
+from quorate.infra.local.free_ports import free_port
+from tests.support.command_line import Quorate, Said, file, images, quorate, server
 
 __all__ = ["file", "images", "quorate", "server"]  # fixtures: commands in processes of their own
 

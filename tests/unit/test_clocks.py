@@ -12,10 +12,11 @@ from quorate.orchestrator import run as runs
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.storage import run_folder
 from quorate.schemas.experiment import Experiment
-from tests.runs.here import Fuse, Killed, ignore, runtime
-from tests.runs.test_crash import operations
-from tests.runs.test_embedded import SYNC, small
-from tests.toys import paint
+from tests.support.crashes import NEVER
+from tests.support.embedded import Fuse, Killed, ignore, runtime
+from tests.support.small_runs import SYNC, small
+from tests.support.tiers import Sweep
+from tests.support.toys import paint
 
 
 class Off(WallClock):
@@ -37,11 +38,12 @@ def life(experiment: Experiment, root: Path, hours: float, fuse: Fuse | None = N
 
 
 @pytest.mark.parametrize("hours", [1.0, -1.0])
-def test_a_run_survives_an_hour_forward_and_back(tmp_path: Path, hours: float) -> None:
+def test_a_run_survives_an_hour_forward_and_back(tmp_path: Path, hours: float, sweep: Sweep) -> None:
     made = small(paint(tmp_path / "images"), rounds={**SYNC, "versions": 3, "deadline_s": 60})
-    undisturbed = life(made, tmp_path / "undisturbed", 0.0)
-    whole = operations(made, tmp_path / "counted")
-    for place in range(3, whole, max(1, whole // 6)):
+    fuse = Fuse(NEVER)
+    undisturbed = life(made, tmp_path / "undisturbed", 0.0, fuse)
+    whole = NEVER - fuse.left
+    for place in sweep(range(3, whole, max(1, whole // 6))):
         root = tmp_path / f"killed-{place}"
         with contextlib.suppress(Killed):
             life(made, root, 0.0, Fuse(place))

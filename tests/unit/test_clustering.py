@@ -11,13 +11,7 @@ from quorate.workers.methods._clustering import (
     normalised_affinity,
     principal_components,
 )
-
-
-def planted(groups: int, each: int, *, away: float = 10.0, dim: int = 40, seed: int = 0) -> torch.Tensor:
-    """Rows around `groups` centres, group by group: centre ~ N(0, away^2), row ~ N(centre, 1)."""
-    draw = torch.Generator().manual_seed(seed)
-    centres = away * torch.randn(groups, dim, generator=draw)
-    return centres.repeat_interleave(each, dim=0) + torch.randn(groups * each, dim, generator=draw)
+from tests.support.planted_rows import planted
 
 
 def same_partition(one: list[int], two: list[int]) -> bool:

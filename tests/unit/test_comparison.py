@@ -15,7 +15,7 @@ from quorate.schemas.comparison import Comparison, Estimate
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Rounds
 from quorate.schemas.run_records import Event
-from tests.toys import experiment
+from tests.support.toys import experiment
 
 T = {1: 12.706, 4: 2.776}
 """Student's t, two-sided 95 %, by degrees of freedom: from a printed table."""

@@ -7,15 +7,15 @@ import pytest
 import yaml
 from prometheus_client.parser import text_string_to_metric_families
 
-from quorate.infra.free_ports import free_port
+from quorate.infra.local.free_ports import free_port
 from quorate.orchestrator import run as runs
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.monitoring.prometheus import COUNTERS, GAUGES, HISTOGRAMS, Metrics, serve
-from tests import dashboard
-from tests.dashboard import ROOT, metrics, queries
-from tests.runs.here import runtime
-from tests.runs.test_embedded import QUORUM, SLOW, small
-from tests.toys import paint
+from tests.support import dashboard
+from tests.support.dashboard import ROOT, metrics, queries
+from tests.support.embedded import runtime
+from tests.support.small_runs import QUORUM, SLOW, small
+from tests.support.toys import paint
 
 
 @pytest.fixture(scope="module")
@@ -23,7 +23,7 @@ def exposed(tmp_path_factory: pytest.TempPathFactory) -> set[str]:
     """The names in /metrics after a private run with stragglers, dropouts and a client whose updates are broken."""
     root = tmp_path_factory.mktemp("run")
     rounds = {**QUORUM, "in_flight": 4, "deadline_s": 3}
-    method = {"name": "tests.runs.plugins:Poisoned", "params": {"client": "flat-1"}}
+    method = {"name": "tests.support.plugins:Poisoned", "params": {"client": "flat-1"}}
     more = {"simulate": {**SLOW, "dropout": 0.3}, "privacy": {"epsilon": 1000}}
     made = plan(small(paint(root / "images"), rounds=rounds, method=method, **more))
     counts, port = Metrics("r", made.experiment, made.versions), free_port()

@@ -16,9 +16,9 @@ import pytest
 from PIL import Image
 
 from quorate.orchestrator.export import decoding_copy
-from quorate.workers.data import image_files
-from quorate.workers.data.decoding import decode
-from tests.odd_images import Pixels, chunk, picture, png, saved, tiff
+from quorate.workers.pixels import image_files
+from quorate.workers.pixels.decoding import decode
+from tests.support.odd_images import Pixels, chunk, picture, png, saved, tiff
 
 RGB = picture()
 GREY = np.repeat(RGB[..., :1], 3, axis=2)

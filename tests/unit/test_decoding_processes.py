@@ -12,9 +12,9 @@ import pytest
 from PIL import Image
 
 from quorate.schemas.errors import DataError
-from quorate.workers.data.decoding_processes import DecodingProcesses, read_resized
-from quorate.workers.data.image_transform import ImageTransform
-from tests.odd_images import png
+from quorate.workers.pixels.decoding_processes import DecodingProcesses, read_resized
+from quorate.workers.pixels.image_transform import ImageTransform
+from tests.support.odd_images import png
 
 TRANSFORM = ImageTransform(24, False, "bicubic", (0.5,) * 3, (0.25,) * 3)
 

@@ -9,10 +9,10 @@ import torch
 from PIL import Image
 from torch import nn
 
-from quorate.workers.classifier import Classifier, Probabilities
+from quorate.workers.inference.classifier import Classifier, Probabilities
 from quorate.workers.method import Examples
 from quorate.workers.training import logits_of
-from tests.unit.test_worker import Bench
+from tests.support.worker_bench import Bench
 
 
 class Cramped(nn.Module):

@@ -15,13 +15,13 @@ import pytest
 from pydicom import encaps, pixels, uid
 
 from quorate.schemas.errors import DataError
-from quorate.workers.data import decoding, fast_decoding, image_files
-from quorate.workers.data.decoding import decode
-from quorate.workers.data.decoding_processes import DecodingProcesses
-from quorate.workers.data.image_files import Header
-from quorate.workers.data.image_transform import ImageTransform
-from tests.dicom_files import SECRET, dataset, dicom, item, written
-from tests.odd_images import Pixels, picture
+from quorate.workers.pixels import decoding, fast_decoding, image_files
+from quorate.workers.pixels.decoding import decode
+from quorate.workers.pixels.decoding_processes import DecodingProcesses
+from quorate.workers.pixels.image_files import Header
+from quorate.workers.pixels.image_transform import ImageTransform
+from tests.support.dicom_files import SECRET, dataset, dicom, item, written
+from tests.support.odd_images import Pixels, picture
 
 SHIPPED = Path(pydicom.__file__).parent / "data" / "test_files"
 PATTERNS = ("693_*", "CT_*", "ExplVR_BigEnd", "J2K_*", "JPEG2000", "MR_small*", "SC_*", "examples_*", "image_dfl")

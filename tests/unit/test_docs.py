@@ -11,8 +11,8 @@ import pytest
 import torch
 import yaml
 
+from quorate.infra.formats.yaml_files import Document
 from quorate.infra.settings import PREFIX, Settings
-from quorate.infra.yaml_files import Document
 from quorate.orchestrator.cli.app import quorate
 from quorate.orchestrator.experiment import key_list, plugin_list
 from quorate.orchestrator.experiment.loader import parse_experiment, plan, read_experiment
@@ -26,8 +26,8 @@ from quorate.schemas.validation_errors import parse
 from quorate.workers.method import Method, Update
 from quorate.workers.plugins import about, load, names, plugin_class
 from scripts import plugin_pages
-from tests.runs import here
-from tests.toys import client, experiment, paint, setting
+from tests.support import embedded
+from tests.support.toys import client, experiment, paint, setting
 
 ROOT = Path(__file__).parents[2]
 PAGES = sorted([*ROOT.glob("*.md"), *ROOT.glob("docs/**/*.md"), *ROOT.glob("workers/**/*.md")])
@@ -237,7 +237,7 @@ def test_the_example_reads_a_result(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     asked = experiment(paint(tmp_path / "images"), rounds={"versions": 1, "in_flight": 2, "quorum": 2, "floor": 1})
-    run_folder.save(here.run(asked, tmp_path, name="demo"), asked, tmp_path / "runs")
+    run_folder.save(embedded.run(asked, tmp_path, name="demo"), asked, tmp_path / "runs")
     monkeypatch.chdir(tmp_path)
     capsys.readouterr()  # what the run has logged
     exec(
@@ -245,5 +245,5 @@ def test_the_example_reads_a_result(
         {},
     )
     first, second = capsys.readouterr().out.splitlines()
-    assert first == "{'name': 'fedclip', 'params': {}} 1 tests.toys:ToyBackbone ['amber', 'blue', 'green']"
+    assert first == "{'name': 'fedclip', 'params': {}} 1 tests.support.toys:ToyBackbone ['amber', 'blue', 'green']"
     assert "'gate.weight': (16, 16)" in second

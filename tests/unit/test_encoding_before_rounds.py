@@ -12,7 +12,7 @@ from quorate.orchestrator.engine.encoding import TASKS, encode_images
 from quorate.orchestrator.monitoring.progress_display import ProgressDisplay
 from quorate.schemas.messages import Description, Manifest, Split
 from quorate.schemas.run_records import Event, OpenTask
-from tests.toys import experiment, paint
+from tests.support.toys import experiment, paint
 
 
 def test_a_site_is_asked_while_it_makes_progress_that_its_images_explain() -> None:

@@ -11,17 +11,17 @@ from PIL import Image
 
 from quorate.schemas.errors import DataError
 from quorate.workers import data
-from quorate.workers.data import fast_decoding
-from quorate.workers.data.decoding import ORIENTATION
-from quorate.workers.data.decoding_processes import (
+from quorate.workers.pixels import fast_decoding
+from quorate.workers.pixels.decoding import ORIENTATION
+from quorate.workers.pixels.decoding_processes import (
     Decoder,
     DecodingProcesses,
     fastest_decoder,
     read_resized,
     with_pillow,
 )
-from quorate.workers.data.image_transform import ImageTransform
-from tests.unit.test_resampling import EDGES, noise
+from quorate.workers.pixels.image_transform import ImageTransform
+from tests.support.noise_images import EDGES, noise
 
 TRANSFORM = ImageTransform(24, False, "bicubic", (), ())
 

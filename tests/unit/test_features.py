@@ -19,15 +19,16 @@ from PIL import Image
 
 from quorate.schemas.base import Choice, digest
 from quorate.schemas.errors import DataError, StoreError
-from quorate.workers.data import decoding_processes, features, prefetch
+from quorate.workers.data import features, prefetch
 from quorate.workers.data.encoding_progress import REPORT_EVERY_S, EncodingRate, Step, report, reporting_to
 from quorate.workers.data.feature_cache import claims
 from quorate.workers.data.feature_cache.sqlite_store import SqliteStore
 from quorate.workers.data.features import Features
-from quorate.workers.data.image_files import decode, read
+from quorate.workers.pixels import decoding_processes
+from quorate.workers.pixels.image_files import decode, read
 from quorate.workers.plugins import load
-from tests.odd_images import picture, png, saved
-from tests.toys import ToyBackbone, paint
+from tests.support.odd_images import picture, png, saved
+from tests.support.toys import ToyBackbone, paint
 
 
 @pytest.fixture
@@ -387,7 +388,7 @@ def test_many_may_write_at_once_and_all_agree_on_what_is_kept(tmp_path: Path) ->
 ENCODE = """
 import sys
 from pathlib import Path
-from tests.toys import ToyBackbone
+from tests.support.toys import ToyBackbone
 from quorate.workers.data import features
 features.MAX_CHUNK = 2
 paths = sorted(Path(sys.argv[2]).rglob("*.png"))

@@ -13,9 +13,9 @@ from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment, Setting
 from quorate.workers import plugins
 from quorate.workers.method import Traits
-from tests.runs import here
-from tests.toys import experiment, paint
-from tests.unit.test_plan import Exact
+from tests.support import embedded
+from tests.support.exact_method import Exact
+from tests.support.toys import experiment, paint
 
 PLAIN = {"data": "shapes", "model": "small", "method": "fedavg"}
 
@@ -89,11 +89,11 @@ def test_a_run_of_release_0_3_gets_more_versions_from_its_file_with_the_values_t
         rounds = {"versions": versions, "in_flight": 2, "quorum": 2, "floor": 2}
         return experiment(images, method={"name": "fedavg"}, rounds=rounds, **more)
 
-    begun, runtime = asked(1, defaults="0.3"), here.runtime(tmp_path)
+    begun, runtime = asked(1, defaults="0.3"), embedded.runtime(tmp_path)
     runtime.blobs.put(keys.experiment("r"), begun.model_dump_json(exclude={"defaults"}).encode())
-    here.run(begun, tmp_path)
-    continued = here.run(asked(2), tmp_path).report.adapter_sha256
-    assert continued == here.run(asked(2, defaults="0.3"), tmp_path, name="old").report.adapter_sha256
-    assert continued != here.run(asked(2), tmp_path, name="new").report.adapter_sha256
+    embedded.run(begun, tmp_path)
+    continued = embedded.run(asked(2), tmp_path).report.adapter_sha256
+    assert continued == embedded.run(asked(2, defaults="0.3"), tmp_path, name="old").report.adapter_sha256
+    assert continued != embedded.run(asked(2), tmp_path, name="new").report.adapter_sha256
     with pytest.raises(ConfigError, match="another experiment"):
-        runs.execute(plan(asked(3, defaults="0.4")), runtime, "r", here.ignore)
+        runs.execute(plan(asked(3, defaults="0.4")), runtime, "r", embedded.ignore)

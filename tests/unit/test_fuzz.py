@@ -34,8 +34,8 @@ from quorate.workers.execution.worker import Worker
 from quorate.workers.method import State
 from quorate.workers.pipeline import Label, write_update
 from quorate.workers.tensors import Tensors, pack, unpack
-from tests.mutations import mutants, noise
-from tests.toys import Office, ToyBackbone, experiment, paint
+from tests.support.mutations import mutants, noise
+from tests.support.toys import Office, ToyBackbone, experiment, paint
 
 RUN, TASK = "r", "v0-ann-0"
 MODEL: Tensors = {"w": torch.zeros(2, 3), "b": torch.zeros(3)}

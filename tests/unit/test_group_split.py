@@ -27,7 +27,7 @@ from quorate.workers.data.train_test_split import PARTS, complete_split
 from quorate.workers.execution.run_data import RunData
 from quorate.workers.execution.site import Site
 from quorate.workers.execution.worker import Worker
-from tests.toys import Office, experiment, paint
+from tests.support.toys import Office, experiment, paint
 
 
 class Alternating:
@@ -258,7 +258,7 @@ def test_a_site_keeps_the_record_of_a_run_that_began_with_copies_in_two_parts(tm
 def test_no_name_or_hash_of_a_group_leaves_a_site_even_in_an_error(tmp_path: Path, clients: int) -> None:
     params, partition = {"root": str(paint(tmp_path / "images"))}, Choice(name="iid", params={"clients": clients})
     data = Data(name=f"{__name__}:Patients", params=params, partition=partition)
-    plugins, sent = (data.name, "tests.toys:ToyBackbone"), tmp_path / "sent"
+    plugins, sent = (data.name, "tests.support.toys:ToyBackbone"), tmp_path / "sent"
     site = Site("clinic", SiteData(data=data, private=tmp_path / "private", plugins=plugins))
     office, stream = Office(sent, experiment()), FileStream(sent / "stream", VirtualClock())
     worker = Worker(name="w", stream=stream, state=FileState(sent / "state"), cache=tmp_path / "cache", site=site)

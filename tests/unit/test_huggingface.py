@@ -13,7 +13,7 @@ from quorate.schemas.experiment import Data
 from quorate.workers.data.images import Images
 from quorate.workers.data.owners import read_owners
 from quorate.workers.plugins import load
-from tests.toys import COLOURS, paint, parquet
+from tests.support.toys import COLOURS, paint, parquet
 
 
 @pytest.fixture(scope="module")

@@ -7,7 +7,7 @@ import pytest
 from PIL import Image
 
 from quorate.schemas.errors import DataError
-from quorate.workers.data import image_files
+from quorate.workers.pixels import image_files
 
 
 @pytest.fixture

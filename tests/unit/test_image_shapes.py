@@ -9,8 +9,8 @@ from PIL import Image
 from quorate.orchestrator.api.image_shapes import ShapeNotes, choose_fit, describe_shapes
 from quorate.schemas.experiment import Model
 from quorate.workers.models.small import Small
-from tests.dicom_files import dicom
-from tests.toys import TOY
+from tests.support.dicom_files import dicom
+from tests.support.toys import TOY
 
 SMALL, SIGLIP = (Model.model_validate(name).backbone for name in ("small", "google/siglip-base-patch16-224"))
 CROPS = Small(Small.Params())

@@ -16,9 +16,9 @@ from hypothesis import strategies as st
 from PIL import Image
 
 from quorate.schemas.errors import DataError
-from quorate.workers.data.decoding import MAX_FILE_SIZE, MAX_HEADER_READS, MAX_HEADER_SIZE, MAX_READS
-from quorate.workers.data.image_files import decode, read
 from quorate.workers.data.images import read_folder
+from quorate.workers.pixels.decoding import MAX_FILE_SIZE, MAX_HEADER_READS, MAX_HEADER_SIZE, MAX_READS
+from quorate.workers.pixels.image_files import decode, read
 
 
 def _save(path: Path) -> Path:

@@ -12,7 +12,7 @@ from quorate.orchestrator.api.functions import read
 from quorate.orchestrator.cli.init import init
 from quorate.orchestrator.experiment.loader import plan, read_experiment
 from quorate.schemas.errors import ConfigError, DataError
-from tests.toys import paint
+from tests.support.toys import paint
 
 
 @pytest.fixture(autouse=True)
@@ -35,7 +35,9 @@ def test_each_domain_is_an_owner_and_the_file_runs(folder: Path) -> None:
     assert "backbone google/siglip-base-patch16-224: the first run downloads it (816 MB)" in said
     text = Path("my-images.yaml").read_text()
     assert "# 3 classes: amber, blue, green\n" in text and "# 3 owners: flat-0, noisy-0, striped-0 (" in text
-    result = quorate.run("my-images.yaml", model="tests.toys:ToyBackbone", rounds={"versions": 1}, verbose=False)
+    result = quorate.run(
+        "my-images.yaml", model="tests.support.toys:ToyBackbone", rounds={"versions": 1}, verbose=False
+    )
     assert [row["client"] for row in result.clients] == ["flat-0", "noisy-0", "striped-0"]
     with pytest.raises(ConfigError, match="exists already"):
         made("my images")
@@ -126,7 +128,7 @@ def test_an_image_that_is_damaged_after_its_header_is_left_to_the_check(folder: 
     first = min(paint(folder / "mixed").rglob("*.png"))
     first.write_bytes(first.read_bytes()[:50])
     assert "3 owners, 3 classes" in made("mixed")
-    (problem,) = quorate.check("mixed.yaml", model="tests.toys:ToyBackbone").problems
+    (problem,) = quorate.check("mixed.yaml", model="tests.support.toys:ToyBackbone").problems
     assert f"cannot read {first}" in str(problem)
 
 
@@ -137,7 +139,7 @@ def test_the_folder_of_images_may_hold_the_experiment_and_its_runs(
     monkeypatch.chdir(folder / "mine")
     made(".")
     names = [
-        quorate.run("mine.yaml", model="tests.toys:ToyBackbone", rounds={"versions": 1}, verbose=False).name
+        quorate.run("mine.yaml", model="tests.support.toys:ToyBackbone", rounds={"versions": 1}, verbose=False).name
         for _ in range(2)
     ]
     assert names == ["mine", "mine-2"]

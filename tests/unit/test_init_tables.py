@@ -15,7 +15,7 @@ from quorate.workers.execution.site import read_site
 from tests.support.layouts import expand, found, masks, photos, run_init, table, texts
 
 PETS = ("cat", "dog")
-TOY = "tests.toys:ToyBackbone"
+TOY = "tests.support.toys:ToyBackbone"
 
 
 @pytest.fixture(autouse=True)

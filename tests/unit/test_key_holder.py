@@ -15,10 +15,10 @@ from quorate.schemas.privacy import MaskRequest, Protection, Terms
 from quorate.workers.execution.site import Site, read_site
 from quorate.workers.privacy.protected_update import MASKED
 from quorate.workers.tensors import unpack
-from tests.toys import paint
-from tests.unit.test_worker import Bench
+from tests.support.toys import paint
+from tests.support.worker_bench import Bench
 
-SITE = "data: {params: {root: images}}\nplugins: ['tests.toys:ToyBackbone']\n"
+SITE = "data: {params: {root: images}}\nplugins: ['tests.support.toys:ToyBackbone']\n"
 
 
 @pytest.fixture(scope="module")

@@ -15,7 +15,7 @@ from quorate.schemas.experiment import Data
 from quorate.workers.data.images import Images
 from quorate.workers.data.owners import Owner, Owners, read_owners
 from quorate.workers.data.train_test_split import stratified
-from tests.toys import paint
+from tests.support.toys import paint
 
 
 def _toy(tmp_path: Path, **changes: object) -> Owners:
@@ -108,7 +108,7 @@ def file(tmp_path: Path) -> Path:
     paint(tmp_path / "images", per_class=5)
     path = tmp_path / "toy.yaml"
     path.write_text(
-        "name: toy\nmethod: {name: fedclip}\nmodel: {backbone: {name: 'tests.toys:ToyBackbone'}}\n"
+        "name: toy\nmethod: {name: fedclip}\nmodel: {backbone: {name: 'tests.support.toys:ToyBackbone'}}\n"
         "data: {name: folder, params: {root: images}, partition: {name: by_domain}}\n"
     )
     return path

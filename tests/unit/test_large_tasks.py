@@ -20,10 +20,10 @@ from quorate.schemas.messages import BlobRef, Ref, Task, TaskReference, read_mes
 from quorate.schemas.run_records import Event, OpenTask
 from quorate.workers.execution.blob_client import BlobClient
 from quorate.workers.execution.worker import fetch_task
-from tests.runs.here import run, runtime
-from tests.runs.test_crash import facts
-from tests.runs.test_embedded import QUORUM, SLOW, small
-from tests.toys import experiment, paint
+from tests.support.crashes import facts
+from tests.support.embedded import run, runtime
+from tests.support.small_runs import QUORUM, SLOW, small
+from tests.support.toys import experiment, paint
 
 REF = BlobRef(key="k", sha256="0" * 64, size=0)
 

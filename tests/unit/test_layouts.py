@@ -16,7 +16,7 @@ from quorate.workers.data.images import Images
 from quorate.workers.data.path_patterns import Exclusions, PathPattern
 from quorate.workers.data.run_split import Splitter
 from quorate.workers.plugins import load
-from tests.dicom_files import dicom
+from tests.support.dicom_files import dicom
 from tests.support.layouts import expand, found, photos, table, texts
 
 
@@ -134,7 +134,7 @@ def test_one_patient_id_for_all_files_of_an_owner_is_not_used() -> None:
 def test_check_suggests_a_column_of_patients_and_a_column_called_group_is_not_used_unasked() -> None:
     photos("{c}{p}{i}.png")
     table("t.csv", "path,label,patient_id", "{c}{p}{i}.png,{c},{p}")
-    experiment = {"data": {"name": "csv", "params": {"file": "t.csv"}}, "model": "tests.toys:ToyBackbone"}
+    experiment = {"data": {"name": "csv", "params": {"file": "t.csv"}}, "model": "tests.support.toys:ToyBackbone"}
     assert "`columns: {group: patient_id}`" in str(quorate.check(experiment, method="fedavg").warnings)
     grouped = read("csv", file="t.csv", columns={"group": "patient_id"})
     assert (len(set(grouped.groups)), grouped.warnings) == (6, ())
@@ -195,7 +195,7 @@ def test_check_and_a_run_warn_of_copies_in_a_given_split(capsys: pytest.CaptureF
         with Image.open(path) as image:
             image.save(copy, quality=90)
     shutil.copy("data/train/cat/0.png", "data/train/dog/9.png")
-    experiment = {"data": {"params": {"root": "data"}}, "model": "tests.toys:ToyBackbone", "method": "fedavg"}
+    experiment = {"data": {"params": {"root": "data"}}, "model": "tests.support.toys:ToyBackbone", "method": "fedavg"}
     rounds = {"versions": 1, "in_flight": 1, "quorum": 1, "floor": 1}
     warnings = "\n".join(quorate.check(experiment, rounds=rounds).warnings)
     assert "trained on and tested on: 10 images" in warnings and "in two classes: 1 picture" in warnings

@@ -8,7 +8,7 @@ from PIL import Image
 
 from quorate.schemas.errors import DataError
 from quorate.workers.data.lazy_images import LazyImages, concatenate, in_batches, select
-from tests.toys import TOY
+from tests.support.toys import TOY
 
 
 def of(folder: Path, count: int) -> LazyImages:

@@ -12,7 +12,7 @@ import pytest
 
 from quorate.infra.blobs import FileBlobs
 from quorate.infra.clock import VirtualClock
-from quorate.infra.local_servers import Redis
+from quorate.infra.local.local_servers import Redis
 from quorate.infra.runtime import CheckedStore
 from quorate.infra.state import Answer, FileState
 from quorate.infra.stream import FileStream

@@ -14,7 +14,7 @@ from quorate.schemas.decisions import Asked
 from quorate.schemas.experiment import Rounds
 from quorate.schemas.messages import Manifest
 from quorate.schemas.run_records import Held, OpenTask
-from tests.toys import experiment
+from tests.support.toys import experiment
 
 
 class Beats(FileState):

@@ -5,9 +5,9 @@ from pathlib import Path
 
 import pytest
 
-from quorate.infra import local_servers
-from quorate.infra.child_process import start, wait_for
-from quorate.infra.free_ports import free_port, free_ports, is_free
+from quorate.infra.local import local_servers
+from quorate.infra.local.child_process import start, wait_for
+from quorate.infra.local.free_ports import free_port, free_ports, is_free
 from quorate.schemas.errors import ConfigError, StoreError
 from tests.stack.servers import needed
 
@@ -57,8 +57,8 @@ def test_a_free_port_leaves_room_for_its_twin() -> None:
 
 def test_ports_that_are_asked_for_together_are_different_ones(monkeypatch: pytest.MonkeyPatch) -> None:
     drawn = iter([1, 1, 2, 2, 1, 3])
-    monkeypatch.setattr("quorate.infra.free_ports.secrets.randbelow", lambda below: next(drawn))
-    monkeypatch.setattr("quorate.infra.free_ports.is_free", lambda port: True)
+    monkeypatch.setattr("quorate.infra.local.free_ports.secrets.randbelow", lambda below: next(drawn))
+    monkeypatch.setattr("quorate.infra.local.free_ports.is_free", lambda port: True)
     assert free_ports(2, but=12_001) == [12_002, 12_003]
 
 

@@ -12,53 +12,20 @@ from pydantic import BaseModel, SecretStr, ValidationError
 from quorate.schemas.base import Frozen, canonical, derive, digest
 from quorate.schemas.decisions import DECISION
 from quorate.schemas.messages import (
-    BlobRef,
     ClientResult,
     ClientSlot,
     Description,
     Grant,
     Manifest,
-    Ref,
     Split,
-    Task,
-    TaskFailure,
-    UploadTarget,
 )
 from quorate.schemas.run_records import Commit, Final
+from tests.support.messages import BLOB, FAILURE, MANIFEST, OUTLET, REF, SECRET, TASK, make_grant
 
 SLOW = (HealthCheck.too_slow,)
 """A busy machine is no fault of the code."""
 
-SECRET = "X-Amz-Signature=5ec2e7"
-BLOB = BlobRef(key="runs/r/model", sha256="ab" * 32, size=7)
 
-
-def _grant(method: str = "GET") -> Grant:
-    return Grant.model_validate({"url": f"http://store/key?{SECRET}", "method": method, "expires": 9.0})
-
-
-REF = Ref(blob=BLOB, grant=_grant())
-OUTLET = UploadTarget(key="runs/r/out", put=_grant("PUT"), get=_grant())
-TASK = Task(
-    run="r",
-    task_id="v7-client-3-9",
-    kind="train",
-    base=7,
-    clients=(ClientSlot(client="client-3", private=REF, outputs={"update": OUTLET, "private": OUTLET}),),
-    setting=REF,
-    inputs={"model": REF},
-    seed=0,
-    deadline_s=60.0,
-)
-MANIFEST = Manifest(
-    run="r",
-    task_id="v7-client-3-9",
-    attempt=1,
-    worker="w",
-    results=(ClientResult(client="client-3", update=BLOB, weight=3.0, metrics={"loss": 0.5}),),
-    seconds=0.2,
-)
-FAILURE = TaskFailure(run="r", task_id="v7-client-3-9", attempt=1, code="infra", message="the store is away")
 DESCRIPTION = Description(clients={"a": Split(train=6, val=2, test=2)}, classes=("x", "y"), fingerprint="f")
 WIRED: tuple[BaseModel, ...] = (TASK, MANIFEST, FAILURE)
 ALL_OF_THEM: tuple[BaseModel, ...] = (*WIRED, DESCRIPTION)
@@ -212,7 +179,15 @@ def test_what_is_stored_names_its_wire_version_too(model: type[BaseModel]) -> No
 
 
 def test_a_grant_is_shown_nowhere_but_in_the_message_itself() -> None:
-    for shown in (repr(TASK), str(TASK), f"{TASK}", repr(TASK.model_dump()), repr(OUTLET), str(REF), repr(_grant())):
+    for shown in (
+        repr(TASK),
+        str(TASK),
+        f"{TASK}",
+        repr(TASK.model_dump()),
+        repr(OUTLET),
+        str(REF),
+        repr(make_grant()),
+    ):
         assert SECRET not in shown
     assert SECRET in TASK.model_dump_json()
     assert SECRET in json.dumps(TASK.model_dump(mode="json"))
@@ -233,8 +208,8 @@ def test_what_is_wrong_with_a_message_is_said_without_its_grants() -> None:
 
 
 def test_the_url_itself_is_there_for_who_asks() -> None:
-    assert _grant().url.get_secret_value().endswith(SECRET)
-    assert isinstance(_grant().url, SecretStr)
+    assert make_grant().url.get_secret_value().endswith(SECRET)
+    assert isinstance(make_grant().url, SecretStr)
 
 
 # --- labels and seeds

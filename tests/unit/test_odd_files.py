@@ -16,7 +16,7 @@ from quorate.orchestrator.storage.journal import read_journal
 from quorate.orchestrator.storage.run_folder import read_report
 from quorate.schemas.errors import QuorateError
 from quorate.schemas.messages import BlobRef
-from tests.unit.test_run_catalog import archive
+from tests.support.catalog import archive
 
 GIGABYTE = 2**30
 

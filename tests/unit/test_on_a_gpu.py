@@ -17,8 +17,8 @@ from quorate.workers.models._clip import Clip
 from quorate.workers.plugins import load
 from quorate.workers.tensors import fingerprint, generator, on_device
 from quorate.workers.training import Recipe
-from tests.toys import setting
-from tests.unit.test_worker import Bench
+from tests.support.toys import setting
+from tests.support.worker_bench import Bench
 
 pytestmark = pytest.mark.skipif(not torch.cuda.is_available(), reason="torch finds no GPU here")
 

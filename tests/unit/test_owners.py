@@ -10,7 +10,7 @@ from quorate.schemas.errors import DataError, PluginError
 from quorate.schemas.experiment import Data
 from quorate.workers.data.owners import read_owners
 from quorate.workers.data.train_test_split import stratified
-from tests.toys import paint, table
+from tests.support.toys import paint, table
 
 LABELS = st.lists(st.integers(0, 5), min_size=1, max_size=120).map(lambda x: np.array(x, dtype=np.int64))
 

@@ -25,14 +25,14 @@ from quorate.workers.methods.fedclip import FedClip
 from quorate.workers.setting import Setting
 from quorate.workers.tensors import Tensors, generator
 from quorate.workers.training import Recipe, batches
-from tests.contracts.test_backbones import mini
-from tests.toys import COLOURS, ToyBackbone, paint
+from tests.support.mini_clip import mini
+from tests.support.toys import COLOURS, ToyBackbone, paint
 
 __all__ = ["mini"]
 
 SMALL = [
     "data.params.expect=null",
-    "model.backbone={name: 'tests.toys:ToyBackbone'}",
+    "model.backbone={name: 'tests.support.toys:ToyBackbone'}",
     "data.params.domains={art_painting: [art_painting], cartoon: [cartoon], photo: [photo], sketch: [sketch]}",
 ]
 

@@ -9,9 +9,8 @@ import pytest
 import torch
 import yaml
 from pydantic import AfterValidator, BaseModel
-from torch import nn
 
-from quorate.infra.yaml_files import LARGEST
+from quorate.infra.formats.yaml_files import LARGEST
 from quorate.orchestrator.experiment.compatibility import incompatibility
 from quorate.orchestrator.experiment.loader import normalised, plan, read_experiment
 from quorate.orchestrator.experiment.plan import Plan
@@ -19,27 +18,12 @@ from quorate.schemas.base import Choice, Frozen, canonical
 from quorate.schemas.errors import ConfigError, PluginError
 from quorate.schemas.experiment import Experiment, SiteData
 from quorate.schemas.validation_errors import parse
-from quorate.workers.method import Client, Method, Traits, Update
-from quorate.workers.setting import Setting
+from quorate.workers.method import Traits
 from quorate.workers.tensors import Tensors
+from tests.support.exact_method import Exact
 
 MINIMAL = "name: demo\ndata: {name: shapes}\nmethod: {name: fedclip}\n"
 HERE = "tests.unit.test_plan"
-
-
-class Exact(Method):
-    """A method whose updates are exact numbers."""
-
-    traits = Traits(lossy=False)
-
-    class Params(Frozen):
-        """No parameters."""
-
-    def build(self, setting: Setting, group: str, generator: torch.Generator) -> nn.Module:
-        return nn.Linear(setting.dim, len(setting.classes))
-
-    def train(self, client: Client) -> Update:
-        return Update(tensors=client.incoming, weight=1.0)
 
 
 class Unsummable(Exact):

@@ -18,7 +18,7 @@ from quorate.orchestrator.simulation.simulator import Simulator
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Rounds
 from quorate.schemas.run_records import OpenTask
-from tests.toys import experiment
+from tests.support.toys import experiment
 
 
 def _changes(client: str = "a", count: int = 2000, **params: Any) -> list[float]:

@@ -16,7 +16,7 @@ from quorate.orchestrator.reports.timeline import TimelineBuilder
 from quorate.schemas.report import Accuracies, HeldOut, Report
 from quorate.schemas.run_records import Event, LedgerEntry
 from quorate.workers.data.encoding_progress import REPORT_EVERY_S, Step
-from tests.toys import experiment
+from tests.support.toys import experiment
 
 DESCRIBED = {
     "clients": {"ann": {"train": 6, "val": 2, "test": 2}, "bob": {"train": 3, "val": 1, "test": 1}},
@@ -71,7 +71,7 @@ def test_where_there_is_no_terminal_each_version_is_a_plain_line() -> None:
     _watch(console, RUN)
     lines = _text(console).splitlines()
     assert "\x1b" not in _text(console)
-    assert lines[0].startswith("run demo: fedclip on tests.toys:ToyBackbone, seed 0; ")
+    assert lines[0].startswith("run demo: fedclip on tests.support.toys:ToyBackbone, seed 0; ")
     assert lines[0].endswith("asking elsewhere (for at most 600 s) what data they have")
     assert lines[1] == "2 clients with 15 images, 2 classes; held out: sketch"  # 6+2+2 and 3+1+1
     assert lines[2] == "v0   accuracy mean 40.0 %, worst 30.0 %"

@@ -7,12 +7,12 @@ from typing import Any
 
 import pytest
 
-from quorate.infra.free_ports import free_port, is_free
+from quorate.infra.local.free_ports import free_port, is_free
 from quorate.orchestrator.engine import admission, update_checks
 from quorate.orchestrator.monitoring.prometheus import LOST, NAMED_CLIENTS, VALUES, Metrics, reason_label, serve
 from quorate.schemas.errors import SettingsError
 from quorate.schemas.run_records import Event
-from tests.toys import experiment
+from tests.support.toys import experiment
 
 Labels = dict[str, str]
 

@@ -83,7 +83,7 @@ def test_every_layout_of_an_archive_gives_the_same_domains_and_classes(layout: s
 def test_check_says_what_a_whole_data_set_holds(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     _, folders, classes = LAYOUTS["pacs, kfold"]
     root = _unpack(tmp_path / "root", folders, classes, each=5)
-    toy = 'model.backbone={name: "tests.toys:ToyBackbone"}'  # the experiment's own would be downloaded
+    toy = 'model.backbone={name: "tests.support.toys:ToyBackbone"}'  # the experiment's own would be downloaded
     words = [word for override in (*_overrides("pacs", root, 7, 35), toy) for word in ("--set", override)]
     with pytest.raises(SystemExit) as ended:
         check([str(EXPERIMENTS / "pacs.yaml"), *words], standalone_mode=False)

@@ -11,7 +11,7 @@ from quorate.orchestrator.storage import keys
 from quorate.orchestrator.storage.commits import LARGEST_EXPERIMENT
 from quorate.schemas.base import canonical
 from quorate.schemas.errors import BlobError, ConfigError
-from tests.toys import experiment
+from tests.support.toys import experiment
 
 KEPT = canonical(experiment())
 

@@ -11,7 +11,7 @@ from click.testing import CliRunner
 from PIL import Image
 
 from benchmarks.released_fedclip import main
-from tests.toys import paint
+from tests.support.toys import paint
 
 SCRIPT = """
 import clip, torch
@@ -68,7 +68,7 @@ def table(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Callable[[str], li
         other = Image.new("RGB", (8, 8), tuple(draw.integers(256, size=3).tolist()))
         Image.blend(Image.open(path), other, 0.7).save(path)
     data = f"data={{name: folder, params: {{root: {images}}}, hold_out: [striped], partition: {{name: by_domain}}}}"
-    changes = [data, "model={backbone: {name: 'tests.toys:ToyBackbone'}}", "method.params.lr=0.05"]
+    changes = [data, "model={backbone: {name: 'tests.support.toys:ToyBackbone'}}", "method.params.lr=0.05"]
     monkeypatch.setenv("QUORATE_CACHE", str(tmp_path / "cache"))
 
     def run(scale: str) -> list[list[float]]:

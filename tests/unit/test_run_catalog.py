@@ -17,10 +17,12 @@ from quorate.orchestrator.storage import run_folder
 from quorate.schemas.errors import BlobError, BlobUnavailable, ConfigError
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.timeline import RunTimeline
-from tests.runs.here import Fuse, Killed, run, runtime
-from tests.runs.test_crash import operations
-from tests.runs.test_embedded import QUORUM, SLOW, small
-from tests.toys import paint
+from tests.support.catalog import archive
+from tests.support.crashes import operations
+from tests.support.embedded import Fuse, Killed, run, runtime
+from tests.support.small_runs import QUORUM, SLOW, small
+from tests.support.tiers import Sweep
+from tests.support.toys import paint
 
 
 @pytest.fixture(scope="module")
@@ -37,12 +39,6 @@ def here(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 @pytest.fixture
 def experiment(images: Path) -> Experiment:
     return small(images, rounds={**QUORUM, "versions": 4}, simulate=SLOW, seed=3)
-
-
-def archive(root: Path) -> RunCatalog:
-    """As `quorate runs` opens it."""
-    given = {"blobs": f"file:{root / 'blobs'}", "state": f"file:{root / 'state'}", "bus": "local:"}
-    return RunCatalog(Settings.model_validate(given))
 
 
 def without_ends(timeline: RunTimeline) -> dict[str, object]:
@@ -67,13 +63,11 @@ def test_a_finished_run_tells_the_same_from_its_folder_and_from_the_store(experi
 
 
 def test_broken_off_anywhere_it_is_unfinished_and_its_rounds_are_those_of_the_whole_run(
-    experiment: Experiment, here: Path
+    experiment: Experiment, here: Path, sweep: Sweep
 ) -> None:
-    whole = run(experiment, here / "whole")
-    del whole
+    count = operations(experiment, here / "whole")
     rounds = archive(here / "whole").timeline("r").rounds
-    count = operations(experiment, here / "counted")
-    for place in range(3, count, max(1, count // 6)):
+    for place in sweep(range(3, count, max(1, count // 6))):
         root = here / f"killed-{place}"
         with contextlib.suppress(Killed):
             run(experiment, root, fuse=Fuse(place))

@@ -11,7 +11,7 @@ from quorate.schemas.experiment import Rounds
 from quorate.schemas.messages import BlobRef, Description, Split
 from quorate.schemas.run_records import Commit
 from quorate.workers.method import State
-from tests.toys import experiment
+from tests.support.toys import experiment
 
 BLOB = BlobRef(key="k", sha256="0" * 64, size=1)
 PICKED = ("n2", "s1", "n1", "p1", "n3", "s2", "p2")

@@ -12,7 +12,7 @@ from quorate.orchestrator.simulation.latencies.lognormal import Lognormal
 from quorate.orchestrator.simulation.simulator import Simulator
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.run_records import OpenTask
-from tests.toys import experiment
+from tests.support.toys import experiment
 
 
 def _simulator(*, virtual: bool = True, seed: int = 0, **simulate: Any) -> Simulator:

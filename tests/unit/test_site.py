@@ -9,7 +9,7 @@ from quorate.schemas.errors import ConfigError, DataError, PluginError
 from quorate.schemas.experiment import Data
 from quorate.workers.execution import site as site_module
 from quorate.workers.execution.site import Claim, check_site, claimed, read_site
-from tests.toys import paint
+from tests.support.toys import paint
 
 
 def test_paths_count_from_the_file_and_private_state_lies_beside_it(tmp_path: Path) -> None:

@@ -22,7 +22,7 @@ from quorate.workers.data.run_split import Splitter
 from quorate.workers.data.train_test_split import PARTS
 from quorate.workers.execution.run_data import RunData
 from quorate.workers.execution.site import Site
-from tests.toys import experiment
+from tests.support.toys import experiment
 
 DOMAINS, CLASSES = ("east", "north", "west"), ("cat", "dog")
 DATA: list[dict[str, Any]] = [

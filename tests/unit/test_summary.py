@@ -10,55 +10,43 @@ from quorate.schemas.errors import RunFailed
 from quorate.schemas.messages import ALL
 from quorate.schemas.report import HeldOut, Report
 from quorate.schemas.run_records import Event, LedgerEntry
-from quorate.workers.adapter_file import flatten_groups
-
-SHA256 = "ab" * 32
-WALL = 1_000_000.0
-
-
-def _event(event: str, at: float, version: int, client: str | None = None, /, **facts: Any) -> Event:
-    return Event(event=event, at=at, wall=WALL + at / 10, version=version, client=client, facts=facts)
+from quorate.workers.inference.adapter_file import flatten_groups
+from tests.support.summary_events import DESCRIBED, FINISHED, SHA256, STARTED, WALL, make_event
 
 
 def _asked(at: float, version: int, client: str, task: str, size: int = 1000) -> Event:
-    return _event("asked", at, version, client, task=task, base=version, bytes=size)
+    return make_event("asked", at, version, client, task=task, base=version, bytes=size)
 
 
 def _fate(event: str, at: float, version: int, client: str, task: str, **facts: int) -> Event:
-    return _event(event, at, version, client, task=task, **{"bytes": 500, **facts})
+    return make_event(event, at, version, client, task=task, **{"bytes": 500, **facts})
 
 
 def _closed(at: float, version: int, **facts: Any) -> Event:
-    return _event("closed", at, version, **{"late": 0, "seconds": 1.0, **facts})
+    return make_event("closed", at, version, **{"late": 0, "seconds": 1.0, **facts})
 
-
-STARTED = _event("started", 0.0, 0, seed=3, code_version="0.1.0", virtual=True, experiment={})
-DESCRIBED = _event(
-    "described", 1.0, 0, clients={"ann": {}, "bob": {}}, held_out=["sketch"], classes=["x", "y"], fingerprint="f00"
-)
-FINISHED = _event("finished", 60.0, 2, status="finished", reason="")
 
 JOURNAL = [
     STARTED,
-    _event("answered", 1.0, 0, task="v0-describe-pool", encodes=0, seconds=0.1, worker="w"),
+    make_event("answered", 1.0, 0, task="v0-describe-pool", encodes=0, seconds=0.1, worker="w"),
     DESCRIBED,
-    _event("evaluated", 2.0, 0, "ann", accuracy=0.5, examples=10.0, zero_shot=0.5),
-    _event("evaluated", 2.0, 0, "bob", accuracy=0.4, examples=10.0, zero_shot=0.4),
-    _event("evaluated", 2.0, 0, "sketch", accuracy=0.3, examples=30.0, zero_shot=0.3),
+    make_event("evaluated", 2.0, 0, "ann", accuracy=0.5, examples=10.0, zero_shot=0.5),
+    make_event("evaluated", 2.0, 0, "bob", accuracy=0.4, examples=10.0, zero_shot=0.4),
+    make_event("evaluated", 2.0, 0, "sketch", accuracy=0.3, examples=30.0, zero_shot=0.3),
     _asked(3.0, 0, "ann", "v0-ann-0"),
     _asked(3.0, 0, "bob", "v0-bob-1"),
-    _event("answered", 5.0, 0, task="v0-ann-0", encodes=40, seconds=0.1, worker="w"),
+    make_event("answered", 5.0, 0, task="v0-ann-0", encodes=40, seconds=0.1, worker="w"),
     _fate("accepted", 5.0, 0, "ann", "v0-ann-0"),
     _closed(10.0, 1, counted=1, without=["bob"], weights={"ann": 40.0}, lags={0: 1}),
     _asked(11.0, 1, "ann", "v1-ann-2", size=1100),
     _fate("late", 12.0, 1, "bob", "v0-bob-1", bytes=300),
-    _event("answered", 13.0, 1, task="v1-ann-2", encodes=2, seconds=0.1, worker="w"),
+    make_event("answered", 13.0, 1, task="v1-ann-2", encodes=2, seconds=0.1, worker="w"),
     _fate("rejected", 13.0, 1, "ann", "v1-ann-2", bytes=700),
     _closed(20.0, 2, counted=1, without=[], weights={"bob": 15.0}, lags={"1": 1}),  # keys of JSON are text
-    _event("evaluated", 30.0, 2, "ann", accuracy=0.8, examples=10.0),
-    _event("evaluated", 30.0, 2, "bob", accuracy=0.6, examples=10.0),
-    _event("evaluated", 30.0, 1, "bob", accuracy=0.1, examples=10.0),  # of an earlier version, and slow
-    _event("evaluated", 30.0, 2, "sketch", accuracy=0.35, examples=30.0),
+    make_event("evaluated", 30.0, 2, "ann", accuracy=0.8, examples=10.0),
+    make_event("evaluated", 30.0, 2, "bob", accuracy=0.6, examples=10.0),
+    make_event("evaluated", 30.0, 1, "bob", accuracy=0.1, examples=10.0),  # of an earlier version, and slow
+    make_event("evaluated", 30.0, 2, "sketch", accuracy=0.35, examples=30.0),
     FINISHED,
 ]
 
@@ -104,10 +92,10 @@ def test_who_did_not_answer_the_evaluation_is_listed_with_null_and_does_not_coun
 def test_the_accuracy_on_rare_classes_is_over_the_images_of_all_clients() -> None:
     # Of 4 + 1 images, 3 are classified correctly at the end and 2 by the frozen backbone.
     more = (
-        _event("evaluated", 2.0, 0, "ann", accuracy=0.5, tail=0.25, tail_zero_shot=0.25, tail_examples=4.0),
-        _event("evaluated", 2.0, 0, "bob", accuracy=0.4, tail=1.0, tail_zero_shot=1.0, tail_examples=1.0),
-        _event("evaluated", 30.0, 2, "ann", accuracy=0.8, tail=0.75, tail_examples=4.0),
-        _event("evaluated", 30.0, 2, "bob", accuracy=0.6, tail=0.0, tail_examples=1.0),
+        make_event("evaluated", 2.0, 0, "ann", accuracy=0.5, tail=0.25, tail_zero_shot=0.25, tail_examples=4.0),
+        make_event("evaluated", 2.0, 0, "bob", accuracy=0.4, tail=1.0, tail_zero_shot=1.0, tail_examples=1.0),
+        make_event("evaluated", 30.0, 2, "ann", accuracy=0.8, tail=0.75, tail_examples=4.0),
+        make_event("evaluated", 30.0, 2, "bob", accuracy=0.6, tail=0.0, tail_examples=1.0),
     )
     accuracy = _report(*more).accuracy
     assert (accuracy.tail, accuracy.zero_shot_tail) == (3 / 5, 2 / 5)
@@ -191,7 +179,7 @@ def test_a_clock_that_was_set_back_gives_no_negative_duration() -> None:
 
 
 def test_a_run_that_failed_before_anyone_answered_has_a_report_too() -> None:
-    failed = _event("finished", 600.0, 0, status="failed", reason="no answer from the pool")
+    failed = make_event("finished", 600.0, 0, status="failed", reason="no answer from the pool")
     made = summary.build_report("r", [STARTED, failed], None)
     assert (made.status, made.reason, made.version) == ("failed", "no answer from the pool", 0)
     assert (made.ledger, made.accuracy.final, made.bytes_up, made.backbone_fingerprint) == ({}, {}, 0, "")

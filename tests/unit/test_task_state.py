@@ -10,7 +10,7 @@ from quorate.infra.clock import TimerQueue
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.simulation.simulator import Simulator
 from quorate.schemas.run_records import OpenTask
-from tests.toys import experiment
+from tests.support.toys import experiment
 
 SLOW = (HealthCheck.too_slow,)
 """A busy machine is no fault of the code."""

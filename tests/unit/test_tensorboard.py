@@ -16,11 +16,11 @@ from quorate.orchestrator.monitoring import tensorboard
 from quorate.orchestrator.storage.journal import read_journal
 from quorate.orchestrator.storage.run_folder import Outcome
 from quorate.schemas.errors import ConfigError
-from tests.runs.here import run
-from tests.runs.test_embedded import QUORUM, SLOW, small
-from tests.runs.test_interrupt import WITHIN_S, long, started
-from tests.toys import paint
-from tests.unit.test_cli import Quorate, quorate, server
+from tests.support.command_line import Quorate, quorate, server
+from tests.support.embedded import run
+from tests.support.long_run import WITHIN_S, long, started
+from tests.support.small_runs import QUORUM, SLOW, small
+from tests.support.toys import paint
 
 __all__ = ["quorate", "server"]
 
@@ -157,7 +157,7 @@ def test_the_command_writes_them_and_goes_alone(quorate: Quorate, tmp_path: Path
     asked = f"""
 name: seen
 data: {{name: folder, params: {{root: {images}}}, partition: {{name: by_domain}}}}
-model: {{backbone: {{name: "tests.toys:ToyBackbone"}}}}
+model: {{backbone: {{name: "tests.support.toys:ToyBackbone"}}}}
 method: {{name: fedavg}}
 rounds: {{versions: 2, in_flight: 3, quorum: 3, floor: 1}}
 """

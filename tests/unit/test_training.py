@@ -13,7 +13,7 @@ from quorate.workers.optimiser import Adam, Sgd
 from quorate.workers.readout import Cosine
 from quorate.workers.tensors import generator
 from quorate.workers.training import Recipe, accuracy, fit, one_thread
-from tests.toys import examples, setting
+from tests.support.toys import examples, setting
 
 
 def _by_the_papers(w: float, gradient: Callable[[float, int], float], decay: float, coupled: bool) -> float:

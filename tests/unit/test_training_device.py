@@ -28,8 +28,8 @@ from quorate.workers.method import Client, Merged, Method, Update
 from quorate.workers.plugins import load, names
 from quorate.workers.setting import Setting
 from quorate.workers.tensors import on_device
-from tests.toys import TOY, ToyTower, client, examples, experiment, setting
-from tests.unit.test_worker import Bench
+from tests.support.toys import TOY, ToyTower, client, examples, experiment, setting
+from tests.support.worker_bench import Bench
 
 CPU, CUDA, META = torch.device("cpu"), torch.device("cuda"), torch.device("meta")
 METHODS = "quorate.workers.methods"

@@ -14,7 +14,7 @@ from PIL import Image
 from quorate.schemas.errors import ConfigError
 from quorate.workers.models import _export, _siglip, _transformers
 from quorate.workers.models.open_clip import OpenClip
-from tests.transformers_clip import save_clip
+from tests.support.transformers_clip import save_clip
 
 TEXTS = ["a picture of a boat", "Two dogs, running!"]
 PICTURES = [Image.fromarray(pixels) for pixels in np.random.default_rng(0).integers(0, 256, (3, 48, 72, 3), np.uint8)]

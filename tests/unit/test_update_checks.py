@@ -38,7 +38,7 @@ from quorate.workers.method import State
 from quorate.workers.pipeline import Codec, Label, write_update
 from quorate.workers.plugins import load
 from quorate.workers.tensors import Tensors, pack, size
-from tests.toys import experiment
+from tests.support.toys import experiment
 
 SLOW = (HealthCheck.too_slow,)
 """A busy machine is no fault of the code."""

@@ -9,11 +9,11 @@ from quorate.orchestrator.reports.verdict import verdicts
 from quorate.schemas.class_scores import Predictions
 from quorate.schemas.messages import BlobRef, ClientResult
 from quorate.schemas.run_records import Candidate, OpenTask, Validation
-from tests.unit.test_summary import DESCRIBED, FINISHED, SHA256, STARTED, _event
+from tests.support.summary_events import DESCRIBED, FINISHED, SHA256, STARTED, make_event
 
 
 def report(*earlier, **owners):
-    last = [_event("evaluated", 9, 2, name, examples=100, **facts) for name, facts in owners.items()]
+    last = [make_event("evaluated", 9, 2, name, examples=100, **facts) for name, facts in owners.items()]
     return summary.build_report("r", [STARTED, DESCRIBED, *earlier, *last, FINISHED], SHA256)
 
 
@@ -51,7 +51,9 @@ def test_an_owner_without_time_for_its_own_model_is_reported():
 
 
 def test_a_site_that_comes_late_or_leaves_early_invents_no_gain():
-    ann, bob = (_event("evaluated", 1, 0, name, accuracy=a, zero_shot=a) for name, a in (("ann", 0.5), ("bob", 0.1)))
+    ann, bob = (
+        make_event("evaluated", 1, 0, name, accuracy=a, zero_shot=a) for name, a in (("ann", 0.5), ("bob", 0.1))
+    )
     for found in (report(ann, ann={"accuracy": 0.5}, bob={"accuracy": 1.0}), report(ann, bob, ann={"accuracy": 0.5})):
         assert "mean 50.0 to 50.0 %, worst client 50.0 to 50.0 %" in plain_text.closing_lines(found)
 

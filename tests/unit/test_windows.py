@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from quorate.infra.local_servers import refuse_windows
+from quorate.infra.local.local_servers import refuse_windows
 from quorate.infra.state import FileState
 from quorate.schemas.errors import ConfigError, StoreError
 

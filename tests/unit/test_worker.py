@@ -9,13 +9,11 @@ import torch
 from PIL import Image
 
 from quorate.infra.blobs import readable
-from quorate.infra.clock import VirtualClock
-from quorate.infra.state import FileState
-from quorate.infra.stream import START, FileStream
+from quorate.infra.stream import START
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import BlobError, BlobMissing, ConfigError, DataError, GrantRefused, StoreError
 from quorate.schemas.experiment import Data, SiteData
-from quorate.schemas.messages import ALL, BlobRef, Description, Manifest, TaskFailure
+from quorate.schemas.messages import BlobRef, Description
 from quorate.workers.codecs.fp16 import Fp16
 from quorate.workers.codecs.raw import Raw
 from quorate.workers.data.features import Encoded, Features
@@ -24,49 +22,9 @@ from quorate.workers.execution.resources import Resources
 from quorate.workers.execution.site import Site
 from quorate.workers.execution.worker import Worker
 from quorate.workers.pipeline import RESIDUAL, open_update
-from quorate.workers.tensors import Tensors, fingerprint, pack, unpack
-from tests.toys import Office, ToyBackbone, experiment, paint
-
-CLASSES = ("amber", "blue", "green")
-
-
-class Bench:
-    """A worker, an office and what the worker said last."""
-
-    def __init__(self, tmp: Path, name: str = "w1", site: Site | None = None, **changes: object) -> None:
-        self.root = tmp
-        folder = tmp / name
-        images = tmp / "images"
-        asked = experiment(None if site else images if images.exists() else paint(images), **changes)
-        self.office = Office(folder, asked)
-        self.stream = FileStream(folder / "stream", VirtualClock())
-        state = FileState(folder / "state")
-        self.worker = Worker(name=name, stream=self.stream, state=state, cache=folder / "cache", site=site)
-        self.office.agree(CLASSES, ToyBackbone(ToyBackbone.Params()).fingerprint)
-
-    def do(self, task: object) -> Manifest:
-        author, body = self.say(task)
-        assert author == "manifest", body
-        return Manifest.model_validate_json(body)
-
-    def fail(self, task: object) -> TaskFailure:
-        author, body = self.say(task)
-        assert author == "failure", body
-        return TaskFailure.model_validate_json(body)
-
-    def say(self, task: object) -> tuple[str, str]:
-        self.worker.handle(task.model_dump_json())  # type: ignore[attr-defined]
-        last = self.stream.read("toy", START, 0)[-1]
-        return last.author, last.body
-
-    def model(self) -> BlobRef:
-        made = self.do(self.office.task("init", "t-init")).outputs["state"]
-        tensors = unpack(self.office.blobs.get(made))
-        return self.office.put("model", pack({k.removeprefix(f"{ALL}/"): t for k, t in tensors.items()}))
-
-    def update(self, ref: BlobRef | None) -> Tensors:
-        assert ref is not None
-        return open_update(self.office.blobs.get(ref), Raw(Raw.Params()))[0]
+from quorate.workers.tensors import fingerprint, pack, unpack
+from tests.support.toys import Office, ToyBackbone, experiment, paint
+from tests.support.worker_bench import CLASSES, Bench
 
 
 @pytest.fixture
@@ -102,7 +60,7 @@ def test_a_site_counts_what_it_left_out_and_keeps_the_names(tmp_path: Path) -> N
     root = paint(tmp_path / "images")
     (root / "flat" / "blue" / "Anna Meyer.png").write_bytes(b"")
     data = Data(params={"root": str(root), "on_unreadable": "skip"})
-    site = Site("north", SiteData(data=data, private=tmp_path / "private", plugins=("tests.toys:ToyBackbone",)))
+    site = Site("north", SiteData(data=data, private=tmp_path / "private", plugins=("tests.support.toys:ToyBackbone",)))
     bench = Bench(tmp_path, site=site)
     with structlog.testing.capture_logs() as said:
         done = bench.do(bench.office.task("describe", "t"))
@@ -127,7 +85,7 @@ def test_train_uploads_a_labelled_update(bench: Bench) -> None:
 
 def test_a_site_never_trains_on_everybodys_images_at_once(tmp_path: Path) -> None:
     data = Data(params={"root": str(paint(tmp_path / "images"))}, partition=Choice(name="by_domain"))
-    site = Site("north", SiteData(data=data, private=tmp_path / "private", plugins=("tests.toys:ToyBackbone",)))
+    site = Site("north", SiteData(data=data, private=tmp_path / "private", plugins=("tests.support.toys:ToyBackbone",)))
     bench = Bench(tmp_path, site=site, method={"name": "centralised"})
     failed = bench.fail(bench.office.task("train", "t", ["north.flat-0"], model=bench.model()))
     assert failed.code == "client" and "the images of all owners at once" in failed.message
@@ -314,7 +272,7 @@ def test_a_client_that_fails_in_company_says_why_and_a_site_names_no_path(tmp_pa
 
 def _divided(tmp_path: Path) -> Site:
     data = Data(params={"root": str(tmp_path / "images")}, partition=Choice(name="by_domain"))
-    return Site("north", SiteData(data=data, private=tmp_path / "private", plugins=("tests.toys:ToyBackbone",)))
+    return Site("north", SiteData(data=data, private=tmp_path / "private", plugins=("tests.support.toys:ToyBackbone",)))
 
 
 def _labels(data: bytes) -> dict[str, str]:
@@ -394,14 +352,14 @@ def _site(tmp_path: Path, *plugins: str) -> Site:
 
 
 def test_a_site_answers_for_its_own_data_under_its_own_name(tmp_path: Path) -> None:
-    bench = Bench(tmp_path, site=_site(tmp_path, "tests.toys:ToyBackbone"))
+    bench = Bench(tmp_path, site=_site(tmp_path, "tests.support.toys:ToyBackbone"))
     done = bench.do(bench.office.task("describe", "t"))
     said = Description.model_validate_json(bench.office.blobs.get(done.outputs["description"]))
     assert said.site == "north" and set(said.clients) == {"north"}
 
 
 def test_private_state_of_a_site_stays_there(tmp_path: Path) -> None:
-    bench = Bench(tmp_path, site=_site(tmp_path, "tests.toys:ToyBackbone"), codec=Choice(name="fp16"))
+    bench = Bench(tmp_path, site=_site(tmp_path, "tests.support.toys:ToyBackbone"), codec=Choice(name="fp16"))
     model = bench.model()
     first = bench.do(bench.office.task("train", "t", ["north"], model=model, own=True)).results[0]
     assert first.private is not None and first.private.key == f"private:{first.private.sha256}"
@@ -451,7 +409,7 @@ def test_a_site_loads_no_plugin_that_it_does_not_list(tmp_path: Path) -> None:
 
 
 def test_a_failure_at_a_site_names_no_path(tmp_path: Path) -> None:
-    site = _site(tmp_path, "tests.toys:ToyBackbone")
+    site = _site(tmp_path, "tests.support.toys:ToyBackbone")
     bench = Bench(tmp_path, site=site)
     model = bench.model()
     next((tmp_path / "secret-ward").rglob("*.png")).write_bytes(b"not an image")
@@ -537,7 +495,7 @@ def _trained_on(bench: Bench, task: str, model: BlobRef, client: str = "flat-0")
 def test_a_new_run_sees_the_images_that_are_there_now(tmp_path: Path, at_a_site: bool) -> None:
     root = paint(tmp_path / "images")
     data = Data(params={"root": str(root)}, partition=Choice(name="by_domain"), hold_out=("striped",))
-    site = Site("north", SiteData(data=data, private=tmp_path / "private", plugins=("tests.toys:ToyBackbone",)))
+    site = Site("north", SiteData(data=data, private=tmp_path / "private", plugins=("tests.support.toys:ToyBackbone",)))
     bench = Bench(tmp_path, site=site if at_a_site else None)
     name = "north.flat-0" if at_a_site else "flat-0"
     assert _described(bench, "t1").clients[name].train == 18  # 3 classes of 10 images, 6 of each to train on

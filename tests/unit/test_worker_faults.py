@@ -29,8 +29,8 @@ from quorate.workers.execution.client_tasks import ClientTask
 from quorate.workers.execution.failures import failure_code, public_message, task_failure
 from quorate.workers.execution.site import Site
 from quorate.workers.models import _reproducible
-from tests.toys import Office, experiment, paint
-from tests.unit.test_worker import Bench
+from tests.support.toys import Office, experiment, paint
+from tests.support.worker_bench import Bench
 
 BLAS = "CUDA error: CUBLAS_STATUS_EXECUTION_FAILED when calling `cublasSgemm(handle, opa, opb, m, n, k)`"
 

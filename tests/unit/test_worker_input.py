@@ -14,8 +14,8 @@ from quorate.schemas.messages import BlobRef, ClientResult, Task
 from quorate.workers.execution.site import Site
 from quorate.workers.execution.worker import Worker
 from quorate.workers.tensors import fingerprint, pack, unpack
-from tests.toys import experiment, paint
-from tests.unit.test_worker import Bench
+from tests.support.toys import experiment, paint
+from tests.support.worker_bench import Bench
 
 SPY = "imported_by_mistake"
 FOREIGN = {"name": f"{SPY}:Plugin"}
@@ -32,7 +32,7 @@ def spy(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 def _site(tmp_path: Path) -> Site:
     data = Data(params={"root": str(paint(tmp_path / "ward", domains=("clinic",), per_class=5))})
-    return Site("north", SiteData(data=data, private=tmp_path / "kept", plugins=("tests.toys:ToyBackbone",)))
+    return Site("north", SiteData(data=data, private=tmp_path / "kept", plugins=("tests.support.toys:ToyBackbone",)))
 
 
 # --- code

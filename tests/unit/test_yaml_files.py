@@ -13,7 +13,7 @@ import yaml
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from quorate.infra.yaml_files import DEEPEST, LARGEST, MOST, parse, read_mapping
+from quorate.infra.formats.yaml_files import DEEPEST, LARGEST, MOST, parse, read_mapping
 from quorate.schemas.errors import ConfigError
 
 SLOW = (HealthCheck.too_slow, HealthCheck.function_scoped_fixture)

@@ -2,8 +2,7 @@
 
 images            which images a data set has; image_folders and image_tables read them from folders and CSV files
 layouts           folders, tables and lists that path_patterns describe; image_index finds images by id
-decoding          from the bytes of an image file to pixels; image_files opens the files
-backbone_input    from an image file to the input of a backbone, for many files in decoding_processes
+backbone_input    from an image file to the input of a backbone; the package `pixels` decodes it
 owners            which client owns which images; train_test_split splits what each has
 group_split       keeps groups and copies in one part; image_copies finds copies by their thumbnails
 features          what a frozen backbone computes for them, cached on disk by feature_cache

@@ -5,9 +5,9 @@ from pathlib import Path
 import torch
 
 from quorate.schemas.base import digest
-from quorate.workers.data.decoding_processes import Reader, read_resized
-from quorate.workers.data.image_files import decode, read
 from quorate.workers.models._base import Backbone
+from quorate.workers.pixels.decoding_processes import Reader, read_resized
+from quorate.workers.pixels.image_files import decode, read
 
 
 def read_input(path: Path, backbone: Backbone, reader: Reader = read_resized) -> tuple[str, torch.Tensor]:

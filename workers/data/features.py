@@ -22,14 +22,14 @@ import torch
 from quorate.schemas.base import canonical, digest
 from quorate.schemas.errors import DataError
 from quorate.workers.data.backbone_input import read_input
-from quorate.workers.data.decoding_processes import DecodingProcesses, Reader, read_fastest, read_resized
 from quorate.workers.data.encoding_progress import EncodingRate, Step, report
 from quorate.workers.data.feature_cache.cache import IMAGE, FeatureCache, image_key
 from quorate.workers.data.feature_cache.claims import EncodingClaims
 from quorate.workers.data.feature_cache.sqlite_store import Read
-from quorate.workers.data.image_files import read
 from quorate.workers.data.prefetch import decoder_count, decoders, prefetch, run_to_end
 from quorate.workers.models._base import Backbone
+from quorate.workers.pixels.decoding_processes import DecodingProcesses, Reader, read_fastest, read_resized
+from quorate.workers.pixels.image_files import read
 from quorate.workers.plugins import with_defaults
 
 MAX_CHUNK = 256

@@ -8,10 +8,10 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from quorate.schemas.errors import DataError
-from quorate.workers.data import image_files
-from quorate.workers.data.decoding import SUFFIXES, SYSTEM_FILES
 from quorate.workers.data.other_sources import refuse_other_source
 from quorate.workers.data.path_patterns import Exclusions
+from quorate.workers.pixels import image_files
+from quorate.workers.pixels.decoding import SUFFIXES, SYSTEM_FILES
 
 SIDE_FILES = re.compile(
     r".*\.(txt|md|rst|pdf|html?|xml|jsonl?|[ct]sv|xlsx|ya?ml|mat|log|safetensors)", re.IGNORECASE | re.DOTALL

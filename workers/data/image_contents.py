@@ -11,8 +11,8 @@ from pathlib import Path
 
 from quorate.schemas.errors import DataError
 from quorate.schemas.splits import KEY_LENGTH
-from quorate.workers.data import image_files
 from quorate.workers.data.images import Images
+from quorate.workers.pixels import image_files
 
 BATCH, THREADS = 256, 4
 """Files that a thread reads in one go, and how many threads read."""

@@ -19,9 +19,7 @@ from quorate.schemas.collected_errors import ErrorCollector
 from quorate.schemas.errors import DataError
 from quorate.schemas.names import matching_name, normalise_name
 from quorate.schemas.validation_errors import shorten, suggestion
-from quorate.workers.data.decoding import SUFFIXES, SYSTEM_FILES
 from quorate.workers.data.file_tree import SIDE_FILES, left_out
-from quorate.workers.data.image_files import is_image
 from quorate.workers.data.images import NO_DOMAIN, Images, ListedImage, OnUnreadable, Part, build_images, check_files
 from quorate.workers.data.layouts import Listing, list_layout, with_split, with_split_lists
 from quorate.workers.data.other_sources import refuse_other_source
@@ -29,6 +27,8 @@ from quorate.workers.data.part_names import part_named as part_named  # noqa: PL
 from quorate.workers.data.path_patterns import Exclusions
 from quorate.workers.data.patients import with_patients
 from quorate.workers.data.train_test_split import complete_split
+from quorate.workers.pixels.decoding import SUFFIXES, SYSTEM_FILES
+from quorate.workers.pixels.image_files import is_image
 
 LAYOUT = "use <root>/<domain>/<class>/<file>, or describe the folders in data.params.layout; `quorate init` finds it"
 

@@ -1,6 +1,6 @@
 """Images that a table lists: their files and classes, and perhaps their domains, clients, groups and a split.
 
-Each error is a DataError that names the row as a spreadsheet numbers it. `infra.tables` reads the table.
+Each error is a DataError that names the row as a spreadsheet numbers it. `infra.formats.tables` reads the table.
 """
 
 import gc

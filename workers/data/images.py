@@ -16,7 +16,7 @@ from quorate.schemas.collected_errors import ErrorCollector
 from quorate.schemas.errors import DataError
 from quorate.schemas.names import alike, difference, normalise_name, reading
 from quorate.schemas.objective import Objective
-from quorate.workers.data import image_files
+from quorate.workers.pixels import image_files
 
 Indices = npt.NDArray[np.int64]
 """Positions in an Images, int64."""

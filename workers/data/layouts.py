@@ -5,7 +5,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
-from quorate.infra.tables import WITH_SPACES, open_table
+from quorate.infra.formats.tables import WITH_SPACES, open_table
 from quorate.schemas.errors import DataError
 from quorate.workers.data.file_tree import FileTree, left_out, list_files
 from quorate.workers.data.image_index import ImageIndex

@@ -7,8 +7,8 @@ import numpy as np
 import torch
 from PIL import Image, ImageOps
 
-from quorate.workers.data.image_files import decode, read
 from quorate.workers.models._base import Backbone
+from quorate.workers.pixels.image_files import decode, read
 
 SHIFTS = np.array([16, 8, 0], dtype=np.int32)
 """Of red, green and blue, in bits."""

@@ -7,9 +7,9 @@ from pathlib import Path
 
 from quorate.schemas.errors import DataError
 from quorate.schemas.names import reading
-from quorate.workers.data import image_files
 from quorate.workers.data.disjoint_sets import DisjointSets
 from quorate.workers.data.images import Images
+from quorate.workers.pixels import image_files
 
 NEVER_DICOM = frozenset({".png", ".jpg", ".jpeg", ".webp", ".bmp", ".gif", ".tif", ".tiff", ".avif", ".heic"})
 """Files that are not opened to look for an id."""

@@ -9,12 +9,12 @@ from itertools import islice
 from pathlib import Path
 from typing import Literal, get_args
 
-from quorate.infra.tables import SEPARATORS, WITH_SPACES, Table, open_table
+from quorate.infra.formats.tables import SEPARATORS, WITH_SPACES, Table, open_table
 from quorate.schemas.errors import DataError
 from quorate.schemas.objective import Objective
 from quorate.schemas.validation_errors import shorten, suggestion
-from quorate.workers.data.decoding import SUFFIXES
 from quorate.workers.data.image_texts import FLAGS
+from quorate.workers.pixels.decoding import SUFFIXES
 
 Column = Literal["path", "label", "domain", "client", "split", "labels", "caption", "group"]
 COLUMNS: tuple[Column, ...] = get_args(Column)

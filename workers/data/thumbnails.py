@@ -17,9 +17,9 @@ import numpy.typing as npt
 from PIL import Image
 
 from quorate.schemas.errors import DataError, StoreError
-from quorate.workers.data import decoding, image_files
 from quorate.workers.data.feature_cache.sqlite_store import SqliteStore
 from quorate.workers.data.image_contents import THREADS, short_hash
+from quorate.workers.pixels import decoding, image_files
 
 FILE = "thumbnails.sqlite"
 """In the folder of the cache."""

@@ -5,7 +5,7 @@ from typing import Annotated, Self
 
 from pydantic import AfterValidator, Field, model_validator
 
-from quorate.infra.text_encoding import text_encoding
+from quorate.infra.formats.text_encoding import text_encoding
 from quorate.schemas.base import Frozen, Label
 from quorate.workers.data.image_tables import TARGETS, Column, index_images, read_table
 from quorate.workers.data.images import Images, OnUnreadable

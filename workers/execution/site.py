@@ -17,8 +17,8 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from quorate.infra.files import move_once, open_regular, read_whole, write_whole
+from quorate.infra.formats.yaml_files import Document
 from quorate.infra.state import StateStore, claim_name
-from quorate.infra.yaml_files import Document
 from quorate.schemas.base import Choice, canonical
 from quorate.schemas.errors import ConfigError, DataError, StoreError
 from quorate.schemas.experiment import Data, SiteData

@@ -11,10 +11,10 @@ from torch import nn
 from torch.nn import functional
 
 from quorate.schemas.messages import ALL
-from quorate.workers.black_box import BUILT_IN, Querying, black_box
 from quorate.workers.conditioning import caution
 from quorate.workers.data.lazy_images import in_batches
 from quorate.workers.method import Client, Examples, Method, State, Update
+from quorate.workers.methods._black_box import BUILT_IN, Querying, black_box
 from quorate.workers.setting import Setting
 from quorate.workers.tensors import Tensors
 from quorate.workers.training import AutoSteps, Recipe, accuracy, batches, fit, make_update, one_thread

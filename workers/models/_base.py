@@ -7,7 +7,7 @@ from typing import Protocol
 import torch
 from PIL import Image
 
-from quorate.workers.data.image_transform import ImageTransform
+from quorate.workers.pixels.image_transform import ImageTransform
 
 
 class Backbone(Protocol):

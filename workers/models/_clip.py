@@ -15,12 +15,12 @@ from torch import nn
 from quorate.schemas.base import canonical
 from quorate.schemas.errors import ConfigError
 from quorate.workers import device as devices
-from quorate.workers.data.image_transform import ImageTransform
 from quorate.workers.models import _prompt_embeddings, _siglip
 from quorate.workers.models._base import Backbone
 from quorate.workers.models._build import SHAPES_ONLY, Checkpoint, Precision, build, library
 from quorate.workers.models._reproducible import deterministic, encode
 from quorate.workers.models._weights import inspect, one_line
+from quorate.workers.pixels.image_transform import ImageTransform
 
 log = structlog.get_logger()
 

@@ -4,15 +4,15 @@ import os
 from collections.abc import Sequence
 from pathlib import Path
 
-from quorate.infra.tables import WITH_SPACES, open_table
+from quorate.infra.formats.tables import WITH_SPACES, open_table
 from quorate.orchestrator.api.discovery.reading import Choices, Reading
 from quorate.orchestrator.api.discovery.tables import TableSearch
 from quorate.schemas.errors import DataError
-from quorate.workers.data import image_files
 from quorate.workers.data.file_tree import FileTree
 from quorate.workers.data.layouts import matching_files
 from quorate.workers.data.other_sources import refuse_url
 from quorate.workers.data.table_paths import TablePaths
+from quorate.workers.pixels import image_files
 
 
 def images_folder(source: Path, encoding: str | None) -> Path:

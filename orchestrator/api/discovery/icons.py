@@ -8,8 +8,8 @@ import numpy as np
 from PIL import Image
 
 from quorate.schemas.errors import DataError
-from quorate.workers.data.decoding import open_image
-from quorate.workers.data.image_files import decode, read
+from quorate.workers.pixels.decoding import open_image
+from quorate.workers.pixels.image_files import decode, read
 
 SAMPLE = 20
 """Images of each owner that are looked at."""

@@ -13,8 +13,8 @@ import numpy as np
 from PIL import Image
 
 from quorate.schemas.errors import DataError
-from quorate.workers.data import image_files
 from quorate.workers.data.path_patterns import Exclusions, literal
+from quorate.workers.pixels import image_files
 
 MASK_WORDS = r"masks?|seg|segm|segmentations?|gt|ground[ _-]?truths?|labels?|annotations?|anno"
 FOLDER = re.compile(rf"(.*[ _-])?({MASK_WORDS})([ _-].*|class|object)?", re.IGNORECASE)

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any, Self
 
-from quorate.infra.text_encoding import text_encoding
+from quorate.infra.formats.text_encoding import text_encoding
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.validation_errors import suggestion
 from quorate.workers.data.layouts import check_layout

@@ -6,7 +6,7 @@ from dataclasses import dataclass, replace
 from itertools import dropwhile
 from pathlib import Path
 
-from quorate.infra.tables import WITH_SPACES, open_table
+from quorate.infra.formats.tables import WITH_SPACES, open_table
 from quorate.schemas.errors import DataError
 from quorate.schemas.validation_errors import shorten, suggestion
 from quorate.workers.data.image_index import ImageIndex

@@ -12,11 +12,11 @@ from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.names import reading
 from quorate.schemas.splits import SplitRecord
-from quorate.workers.data.decoding import FORMAT_NAMES, decode, find_images
+from quorate.workers.pixels.decoding import FORMAT_NAMES, decode, find_images
 from quorate.workers.plugins import plugin_class
 
 if TYPE_CHECKING:
-    from quorate.workers.classifier import Classifier
+    from quorate.workers.inference.classifier import Classifier
 
 COUNT, SIDE = 16, 192
 """Pictures on a page, and their longer side in pixels at most."""
@@ -79,7 +79,7 @@ def of_folder(folder: Path, classes: Sequence[str]) -> list[Labelled]:
 
 def classified(images: Sequence[Labelled], model: "Classifier") -> list[Picture]:
     """A random sample of the images, the same each time, with their predictions. Raises DataError, ConfigError."""
-    from quorate.workers.classifier import Unreadable  # noqa: PLC0415
+    from quorate.workers.inference.classifier import Unreadable  # noqa: PLC0415
 
     if model.facts.objective == "captions":
         raise ConfigError("a run on captions has no classes to show with pictures", hint="leave out the pictures")

@@ -11,9 +11,9 @@ from typing import Annotated, Any
 from pydantic import AfterValidator, Field
 
 from quorate.infra.files import read_whole
-from quorate.infra.tables import TOP, Row, Table, open_table
-from quorate.infra.text_encoding import text_encoding
-from quorate.infra.yaml_files import read_mapping
+from quorate.infra.formats.tables import TOP, Row, Table, open_table
+from quorate.infra.formats.text_encoding import text_encoding
+from quorate.infra.formats.yaml_files import read_mapping
 from quorate.schemas.base import Frozen
 from quorate.schemas.errors import DataError, PluginError
 from quorate.schemas.names import normalise_name

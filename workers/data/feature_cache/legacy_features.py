@@ -11,8 +11,8 @@ from PIL import Image
 
 from quorate.schemas.base import digest
 from quorate.schemas.errors import DataError
-from quorate.workers.data.decoding import is_plain, open_image
-from quorate.workers.data.image_files import decode, read
+from quorate.workers.pixels.decoding import is_plain, open_image
+from quorate.workers.pixels.image_files import decode, read
 
 
 def legacy_key(content_digest: str) -> str:

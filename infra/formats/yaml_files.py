@@ -14,7 +14,7 @@ from typing import Any, BinaryIO, cast
 import yaml
 
 from quorate.infra.files import NO_WAIT
-from quorate.infra.text_encoding import marked_encoding
+from quorate.infra.formats.text_encoding import marked_encoding
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.input_parsing import Location, Spelling
 

@@ -1,9 +1,9 @@
-"""A program that writes the sheets of a workbook as CSV files. `quorate.infra.workbooks` starts it.
+"""A program that writes the sheets of a workbook as CSV files. `quorate.infra.formats.workbooks` starts it.
 
 It is a separate process, because the library that reads workbooks crashes if a sheet needs too much memory. A single
 value far outside the table is enough for that.
 
-    python -P infra/_workbook.py WORKBOOK FOLDER
+    python -P infra/formats/_workbook.py WORKBOOK FOLDER
 """
 
 import csv

@@ -19,10 +19,10 @@ from quorate.schemas.experiment import Experiment, Model
 from quorate.schemas.messages import ALL
 from quorate.schemas.objective import THRESHOLD, Objective
 from quorate.schemas.validation_errors import error_text, shorten
-from quorate.workers.adapter_file import Adapter
 from quorate.workers.data.features import Features
 from quorate.workers.data.lazy_images import LazyImages, in_batches
 from quorate.workers.device import CPU, within_memory
+from quorate.workers.inference.adapter_file import Adapter
 from quorate.workers.method import Method
 from quorate.workers.objectives import log_odds
 from quorate.workers.personal_model import PersonalModel, fits

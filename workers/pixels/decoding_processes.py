@@ -20,8 +20,8 @@ from pathlib import Path
 from typing import IO, cast
 
 from quorate.schemas.errors import DataError
-from quorate.workers.data.image_files import decode, read
-from quorate.workers.data.image_transform import Bytes, ImageTransform
+from quorate.workers.pixels.image_files import decode, read
+from quorate.workers.pixels.image_transform import Bytes, ImageTransform
 
 ONE_THREAD = {"OMP_NUM_THREADS": "1", "OPENBLAS_NUM_THREADS": "1"}
 """numpy would start a thread for each core, and not use them."""
@@ -62,7 +62,7 @@ def read_fastest(path: Path, transform: ImageTransform) -> Resized:
 def fastest_decoder() -> Decoder:
     """That of the extra `fast` if it works here and gives the same pixels, or else Pillow."""
     with suppress(Exception):  # a package is missing or does not fit numpy, or Numba cannot keep what it compiles
-        from quorate.workers.data import fast_decoding  # noqa: PLC0415
+        from quorate.workers.pixels import fast_decoding  # noqa: PLC0415
 
         if fast_decoding.agrees_with_pillow():
             return fast_decoding.resized

@@ -8,8 +8,8 @@ import sys
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 
-from quorate.infra.child_process import Child, start, wait_for
-from quorate.infra.local_servers import answers
+from quorate.infra.local.child_process import Child, start, wait_for
+from quorate.infra.local.local_servers import answers
 from quorate.schemas.errors import StoreError
 
 USER, PORT = "ops", 5555

@@ -15,7 +15,7 @@ from typing import Any, BinaryIO
 
 from PIL import ImageFile
 
-from quorate.workers.data import dicom_compression, dicom_display
+from quorate.workers.pixels import dicom_compression, dicom_display
 
 PREAMBLE = 132
 """Bytes before the first element, including `DICM`."""

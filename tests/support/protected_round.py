@@ -9,7 +9,7 @@ from quorate.orchestrator.privacy.mechanism import Mechanism
 from quorate.schemas.messages import BlobRef, Ref, Task
 from quorate.workers.privacy.protected_update import Protect
 from quorate.workers.tensors import generator, norm
-from tests.toys import experiment
+from tests.support.toys import experiment
 
 QUIET = {"epsilon": 10_000, "noise_multiplier": 0.01}
 """So little noise that the updates show."""

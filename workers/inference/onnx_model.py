@@ -12,10 +12,10 @@ from PIL import Image
 from torch import nn
 
 from quorate.schemas.errors import ConfigError
-from quorate.workers.classifier import Classifier
 from quorate.workers.data.shapes import generator
 from quorate.workers.data.shapes.styles import PAINTERS
 from quorate.workers.data.shapes.things import THINGS
+from quorate.workers.inference.classifier import Classifier
 from quorate.workers.models import _export
 from quorate.workers.models._weights import one_line
 

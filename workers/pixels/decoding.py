@@ -29,8 +29,8 @@ from typing import BinaryIO, cast
 import numpy as np
 from PIL import Image, ImageFile, UnidentifiedImageError
 
-from quorate.workers.data import bit_depth, dicom, other_formats
-from quorate.workers.data.bit_depth import BITS, LARGEST_SAMPLE, OTHER_BYTE_ORDER, PHOTOMETRIC, PLANES  # noqa: F401
+from quorate.workers.pixels import bit_depth, dicom, other_formats
+from quorate.workers.pixels.bit_depth import BITS, LARGEST_SAMPLE, OTHER_BYTE_ORDER, PHOTOMETRIC, PLANES  # noqa: F401
 
 FORMATS = ("PNG", "JPEG", "WEBP", "BMP", "GIF", "TIFF", "AVIF", "HEIF", "PPM")
 """The formats that Pillow decodes. Its other decoders are not used, because some start programs."""

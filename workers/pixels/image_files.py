@@ -14,7 +14,7 @@ from PIL import Image
 
 from quorate.infra.files import open_regular
 from quorate.schemas.errors import DataError
-from quorate.workers.data import decoding
+from quorate.workers.pixels import decoding
 
 
 @dataclass(frozen=True)

@@ -5,7 +5,7 @@ import re
 from pathlib import Path
 from typing import Any
 
-ROOT = Path(__file__).parents[1]
+ROOT = Path(__file__).parents[2]
 PATH = ROOT / "infra/deploy/grafana/dashboards/quorate.json"
 WORDS = {"sum", "by", "rate", "increase", "histogram_quantile", "topk", "bottomk", "time"}
 """All that the queries use of the language. A function that is not here is taken for a metric, and not found."""

@@ -13,8 +13,8 @@ import numpy as np
 import simplejpeg
 from PIL import Image, ImageFile, JpegImagePlugin
 
-from quorate.workers.data import decoding, image_files, resampling
-from quorate.workers.data.image_transform import Bytes, ImageTransform
+from quorate.workers.pixels import decoding, image_files, resampling
+from quorate.workers.pixels.image_transform import Bytes, ImageTransform
 
 SUBSAMPLINGS = (0, 1, 2)
 """Pillow's numbers for 4:4:4, 4:2:2 and 4:2:0."""

@@ -5,7 +5,7 @@ import io
 import numpy as np
 from pydicom import Dataset, FileMetaDataset, uid
 
-from tests.odd_images import Pixels
+from tests.support.odd_images import Pixels
 
 SECRET = "Zaphod"
 """Part of every tag that says something about the patient."""

@@ -18,7 +18,7 @@ from quorate.orchestrator.storage.run_folder import Outcome
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.run_records import Commit, Event
 from quorate.workers.execution.worker import Worker
-from tests.checked import whole
+from tests.support.run_audit import whole
 
 
 class Killed(BaseException):

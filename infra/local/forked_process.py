@@ -12,7 +12,7 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import TextIO, cast
 
-from quorate.infra.child_process import Child
+from quorate.infra.local.child_process import Child
 
 GPUS = ("nvidiactl", "dxg")
 """The devices of NVIDIA's driver on Linux, and of a GPU in Windows' Linux."""

@@ -14,7 +14,7 @@ import numpy.typing as npt
 from numba import njit
 from PIL import Image
 
-from quorate.workers.data.image_transform import Box, Bytes, resize_with_pillow
+from quorate.workers.pixels.image_transform import Box, Bytes, resize_with_pillow
 
 Floats = npt.NDArray[np.float64]
 Integers = npt.NDArray[np.int32]

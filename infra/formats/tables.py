@@ -9,8 +9,8 @@ from itertools import islice
 from pathlib import Path
 
 from quorate.infra.files import read_whole
-from quorate.infra.text_encoding import marked_encoding
-from quorate.infra.workbooks import BEGINNINGS, read_sheets
+from quorate.infra.formats.text_encoding import marked_encoding
+from quorate.infra.formats.workbooks import BEGINNINGS, read_sheets
 from quorate.schemas.errors import DataError
 
 LARGEST = 128 * 2**20

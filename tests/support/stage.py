@@ -9,9 +9,9 @@ from quorate.schemas.decisions import DECISION
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.messages import Task
 from quorate.schemas.run_records import Event
-from tests.checked import whole
-from tests.runs.here import ignore
-from tests.runs.world import HandClock, VirtualLease, World, commit_zero
+from tests.support.embedded import ignore
+from tests.support.run_audit import whole
+from tests.support.world import HandClock, VirtualLease, World, commit_zero
 
 QUORUM = {"versions": 2, "in_flight": 3, "quorum": 2, "floor": 1, "grace_s": 0, "deadline_s": 60, "max_staleness": 1}
 
@@ -21,7 +21,7 @@ class Stage:
 
     def __init__(self, *, right: tuple[str, ...] = (), **rounds: Any) -> None:
         self.world = World(HandClock())
-        halves = {"name": "tests.runs.plugins:Halves", "params": {"right": right}}
+        halves = {"name": "tests.support.plugins:Halves", "params": {"right": right}}
         method = halves if right else {"name": "fedavg"}
         self.made = Experiment.model_validate({
             "name": "r", "data": {"params": {"root": "/nowhere"}}, "method": method,

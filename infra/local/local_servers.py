@@ -21,9 +21,9 @@ from types import MappingProxyType
 
 import urllib3
 
-from quorate.infra.child_process import Child, start, wait_for
 from quorate.infra.files import write_whole
-from quorate.infra.free_ports import free_port, free_ports
+from quorate.infra.local.child_process import Child, start, wait_for
+from quorate.infra.local.free_ports import free_port, free_ports
 from quorate.schemas.base import digest
 from quorate.schemas.errors import ConfigError
 

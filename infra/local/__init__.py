@@ -1,0 +1,1 @@
+"""Starts and watches servers and other processes on this machine."""

@@ -1,0 +1,23 @@
+"""A very small ViT that open_clip can build."""
+
+from pathlib import Path
+
+import open_clip
+import pytest
+import torch
+
+MINI = """{"embed_dim": 8,
+"vision_cfg": {"image_size": 32, "layers": 1, "width": 32, "head_width": 16, "patch_size": 16},
+"text_cfg": {"context_length": 16, "vocab_size": 49408, "width": 16, "heads": 2, "layers": 1}}"""
+
+
+@pytest.fixture(scope="session")
+def mini(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """A state dict of a small ViT that open_clip knows as `mini`."""
+    folder = tmp_path_factory.mktemp("mini")
+    (folder / "mini.json").write_text(MINI)
+    open_clip.add_model_config(folder / "mini.json")
+    with torch.random.fork_rng():
+        torch.manual_seed(1)
+        torch.save(open_clip.create_model("mini").state_dict(), folder / "mini.pt")
+    return folder / "mini.pt"

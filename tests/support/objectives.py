@@ -1,0 +1,47 @@
+"""The methods that learn several labels or captions, and a site whose answers are recorded."""
+
+import pkgutil
+from pathlib import Path
+
+from click.testing import CliRunner
+
+from quorate.infra.clock import VirtualClock
+from quorate.infra.state import FileState
+from quorate.infra.stream import FileStream
+from quorate.orchestrator.cli.app import quorate as cli
+from quorate.schemas.experiment import SiteData
+from quorate.workers import methods
+from quorate.workers.execution.site import Site
+from quorate.workers.execution.worker import Worker
+from quorate.workers.plugins import plugin_class
+
+TEXTS = ["a boat", "a fish beside a star", "a tree"]
+ABLE = [
+    (objective, module.name)
+    for module in pkgutil.iter_modules(methods.__path__)
+    if not module.name.startswith("_")
+    for objective in plugin_class("quorate.workers.methods", module.name).traits.objectives[1:]
+]
+
+
+def command(*arguments):
+    done = CliRunner().invoke(cli, arguments)
+    assert done.exit_code == 0, done.output
+    return done.stdout
+
+
+class RecordedSite:
+    """A bus to one site. sent: all that its worker has written to the stores, also what a run deletes later."""
+
+    def __init__(self, folder, data):
+        self.folder, self.clock, self.sent = folder, VirtualClock(), set()
+        self.stream, self.state = FileStream(folder / "state", self.clock), FileState(folder / "state")
+        site = Site("clinic", SiteData(data=data))
+        self.worker = Worker(name="w", stream=self.stream, state=self.state, cache=Path("cache"), site=site)
+
+    def send(self, task, site):
+        self.worker.handle(task.model_dump_json())
+        self.sent |= {path.read_bytes() for path in self.folder.rglob("*") if path.is_file()}
+
+    def backlog(self, site):
+        return 0

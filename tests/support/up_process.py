@@ -1,0 +1,46 @@
+"""`quorate up` as a process whose output a test reads."""
+
+import os
+import signal
+import subprocess
+import sys
+import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+from quorate.infra.local.local_servers import s3_program, valkey
+from tests.stack.servers import needed
+
+WITHIN_S = 120.0
+UP = [sys.executable, "-m", "quorate.orchestrator.cli.app", "up", "--workers", "1"]
+
+
+@contextmanager
+def up(folder: Path, *options: str) -> Iterator[subprocess.Popen[bytes]]:
+    """A running `quorate up` in a folder, once it says what to type."""
+    needed(valkey(), "Valkey"), needed(s3_program(), "MinIO")
+    clean = {name: value for name, value in os.environ.items() if not name.startswith("QUORATE_")}
+    with (folder / "out").open("wb") as out:
+        process = subprocess.Popen(
+            [*UP, *options], cwd=folder, stdout=out, stderr=out, env=clean, start_new_session=True
+        )
+    try:
+        eventually(lambda: "Ctrl-C stops" in said(folder) or process.poll() is not None, "it is up")
+        assert process.poll() is None, said(folder)
+        yield process
+    finally:
+        if process.poll() is None:
+            process.send_signal(signal.SIGINT)
+            process.wait(60)
+
+
+def said(folder: Path) -> str:
+    return (folder / "out").read_text()
+
+
+def eventually(fact: Callable[[], bool], what: str) -> None:
+    until = time.monotonic() + WITHIN_S
+    while not fact():
+        assert time.monotonic() < until, f"not within {WITHIN_S} s: {what}"
+        time.sleep(0.05)
