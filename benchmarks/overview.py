@@ -1,5 +1,6 @@
 """docs/benchmarks.md: each main figure once, with the release and machine that it was measured on."""
 
+from collections import defaultdict
 from collections.abc import Mapping
 from statistics import mean, median
 from typing import Any
@@ -15,7 +16,7 @@ from quorate import __version__
 HEAD = """# Benchmarks
 
 `make bench` measures Quorate and writes this page. `python -m benchmarks details` prints the full method, every
-repetition and the machine's load from the stored results. Each section names the release that it measured. Intervals
+repetition and the machine's load from the stored results. Brackets name the release and the machine. Intervals
 are 95 %, over five seeds. See also [accuracy on photographs](photos.md) and [the papers' claims](methods.md).
 """
 
@@ -87,7 +88,10 @@ def _scale(results: Mapping[str, Any]) -> str:
         "soak": f"In {soak.minutes:.0f} minutes of `make soak` ({soak.versions:,} versions), memory, Redis keys and "
         f"objects stayed flat{f', except {growing}' if growing else ''}.",
     }
-    return "## Scale\n\n" + "".join(f"- {text} {_measured(results[name].where)}\n" for name, text in lines.items())
+    by_machine: dict[str, str] = defaultdict(str)
+    for name, text in lines.items():
+        by_machine[_measured(results[name].where)] += f"- {text}\n"
+    return "## Scale\n" + "".join(f"\n{machine}\n\n{items}" for machine, items in by_machine.items())
 
 
 def _recovery(results: Mapping[str, Any]) -> str:
@@ -137,10 +141,10 @@ With two images per class, these defaults let the linear head memorise them, and
 
 
 def _hostile(held: hostile.Held) -> str:
-    rows = [
-        [rule, *(f"{100 * mean(held.found[attack][rule].values()):.0f}" for attack in hostile.ATTACKS)]
-        for rule in hostile.RULES
-    ]
+    alike = defaultdict(list)
+    for rule in hostile.RULES:
+        alike[*(f"{100 * mean(held.found[attack][rule].values()):.0f}" for attack in hostile.ATTACKS)].append(rule)
+    rows = [["; ".join(rules), *figures] for figures, rules in alike.items()]
     return f"""## Hostile owners
 
 Accuracy of the honest owners in percent, when two of ten attack `fedavg` on drawn images for ten versions. The linear

@@ -30,7 +30,7 @@ def test_each_design_team_is_a_client_and_has_its_credits(cache: Path) -> None:
     (table,) = cache.glob("icons/*/credits.csv")
     credits = list(csv.DictReader(table.read_text(encoding="utf-8").splitlines()))
     assert set(clients) == {line["team"] for line in credits}
-    page = (ROOT / "docs/data-sets.md").read_text(encoding="utf-8")
+    page = (ROOT / "CREDITS.md").read_text(encoding="utf-8")
     for line in credits:
         assert f"| {line['team']} | [{line['set']}]({line['url']}) | {line['author']} | {line['licence']} |" in page
 

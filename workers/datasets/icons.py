@@ -22,7 +22,7 @@ class Icons:
     """Things as design teams have drawn them, in the domains outline, solid and emoji; 64 x 64 pixels.
 
     77 classes. Each team is a client. The split keeps variants of one drawing together.
-    docs/data-sets.md credits the teams.
+    CREDITS.md credits the teams.
     """
 
     class Params(Frozen):
