@@ -16,7 +16,7 @@ def test_an_interrupted_run_says_how_to_go_on_and_ends_in_the_same_bytes(tmp_pat
     first = started(tmp_path / "a", asked)
     assert first.stderr is not None
     for line in first.stderr:
-        if line.startswith("v20 "):
+        if line.startswith("v30 "):
             break
     first.send_signal(signal.SIGINT)
     said = first.communicate(timeout=WITHIN_S)[1]
@@ -36,7 +36,7 @@ def test_an_interrupt_that_a_library_makes_light_of_ends_the_run_all_the_same(
     tmp_path: Path, number: int, so: str
 ) -> None:
     deaf = {"name": "tests.support.plugins:Interrupted", "params": {"base": 3, "number": int(number), "so": so}}
-    child = started(tmp_path / "a", str(long(tmp_path, method=deaf)))
+    child = started(tmp_path / "a", str(long(tmp_path, method=deaf)), "--set", "rounds.versions=10")
     said = child.communicate(timeout=WITHIN_S)[1]
     assert child.returncode == 130, said
     assert said.splitlines()[-1] == LEFT
@@ -50,7 +50,7 @@ def test_interrupted_among_seeds_none_begins_after_it_and_the_same_command_goes_
     first = started(tmp_path / "a", *asked)
     assert first.stderr is not None
     for line in first.stderr:
-        if line.startswith("v20 "):
+        if line.startswith("v30 "):
             break
     first.send_signal(signal.SIGINT)
     out, said = first.communicate(timeout=WITHIN_S)
@@ -62,4 +62,4 @@ def test_interrupted_among_seeds_none_begins_after_it_and_the_same_command_goes_
     version = next(int(line[1:].split()[0]) for line in second.stderr if line.startswith("v"))
     second.send_signal(signal.SIGINT)
     second.communicate(timeout=WITHIN_S)
-    assert version >= 19, "it went on from where it was: the line of v20 comes just before its commit"
+    assert version >= 29, "it went on from where it was: the line of v30 comes just before its commit"

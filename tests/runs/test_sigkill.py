@@ -89,7 +89,7 @@ def test_a_killed_command_is_resumed_and_its_history_passes_the_audit(tmp_path: 
     first = started(tmp_path / "a", str(tmp_path / "long.yaml"))
     assert first.stderr is not None
     for line in first.stderr:
-        if line.startswith("v9 "):
+        if line.startswith("v12 "):
             break
     first.kill()
     first.communicate(timeout=WITHIN_S)
