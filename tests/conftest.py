@@ -1,14 +1,20 @@
+import atexit
+import gc
 import os
 import signal
 import sysconfig
+from collections.abc import Iterator
 
-from hypothesis import settings
+import pytest
+from hypothesis import HealthCheck, settings
 
 from tests.stack.browser import browser
 from tests.stack.servers import redis_server, s3_server
-from tests.support.tiers import pytest_addoption, sweep
 
-__all__ = ["browser", "pytest_addoption", "redis_server", "s3_server", "sweep"]
+__all__ = ["browser", "redis_server", "s3_server"]
+
+pytest.register_assert_rewrite("tests.support")
+pytest_plugins = ["tests.support.isolation", "tests.support.tiers", "tests.support.fork_server"]
 
 # A shell that starts the tests in the background makes them ignore Ctrl-C, and so would whom they start.
 signal.signal(signal.SIGINT, signal.default_int_handler)
@@ -17,5 +23,17 @@ signal.signal(signal.SIGINT, signal.default_int_handler)
 os.environ["PATH"] = os.pathsep.join([sysconfig.get_path("scripts"), *os.get_exec_path()])
 
 # A busy machine is no fault of the code: no example is timed.
-settings.register_profile("untimed", deadline=None)
+settings.register_profile("untimed", deadline=None, suppress_health_check=[HealthCheck.too_slow])
 settings.load_profile("untimed")
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_collection() -> Iterator[None]:
+    """Keep the garbage collector from scanning the imported libraries again and again."""
+    gc.disable()
+    try:
+        return (yield)
+    finally:
+        gc.freeze()
+        gc.enable()
+        atexit.register(gc.unfreeze)  # or nanobind reports leaks

@@ -11,7 +11,9 @@ from quorate.workers.nf4 import Nf4Weight
 
 def random_linear(inputs: int, outputs: int, generator: torch.Generator) -> nn.Linear:
     """A linear layer that starts from U(-1/sqrt(inputs), 1/sqrt(inputs))."""
-    layer = nn.Linear(inputs, outputs, device="meta").to_empty(device="cpu")  # takes no global random numbers
+    layer = nn.Linear(inputs, outputs, device="meta")  # takes no global random numbers
+    layer.weight = nn.Parameter(torch.empty(outputs, inputs, device="cpu"))  # `to_empty` would import sympy
+    layer.bias = nn.Parameter(torch.empty(outputs, device="cpu"))
     for parameter in layer.parameters():
         nn.init.uniform_(parameter, -1 / math.sqrt(inputs), 1 / math.sqrt(inputs), generator=generator)
     return layer

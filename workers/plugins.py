@@ -4,8 +4,10 @@ There is no registry. `package.module:Class` names a class outside of Quorate.
 """
 
 import ast
+import glob
 import importlib
 import importlib.util
+import os
 from collections.abc import Callable, Collection, Iterator, Mapping
 from dataclasses import dataclass
 from pathlib import Path
@@ -26,7 +28,7 @@ Where = Callable[[Location], str]
 
 def names(package: str) -> tuple[str, ...]:
     """The names of a family's plugins, from its folder. Does not import them."""
-    return tuple(p.stem for p in _files(package))
+    return tuple(_files(package))
 
 
 def load(package: str, choice: Choice, *, allowed: Collection[str] | None = None) -> Any:
@@ -140,12 +142,12 @@ class About:
 
 def about(package: str) -> Iterator[About]:
     """The documentation of each plugin of a family, read without importing it."""
-    for path in _files(package):
-        tree = ast.parse(path.read_text(encoding="utf-8"))
+    for name, path in _files(package).items():
+        tree = ast.parse(Path(path).read_text(encoding="utf-8"))
         for node in tree.body:
             if isinstance(node, ast.ClassDef) and "Params" in [getattr(inner, "name", "") for inner in node.body]:
                 text = ast.get_docstring(node) or ""
-                yield About(path.stem, text.partition("\n")[0], text, dict(_literals(node)))
+                yield About(name, text.partition("\n")[0], text, dict(_literals(node)))
 
 
 def _literals(node: ast.ClassDef) -> Iterator[tuple[str, Any]]:
@@ -159,10 +161,12 @@ def _literals(node: ast.ClassDef) -> Iterator[tuple[str, Any]]:
                 continue
 
 
-def _files(package: str) -> list[Path]:
+def _files(package: str) -> dict[str, str]:
+    """The file of each plugin. Without Path, which is slow: every task loads several plugins."""
     spec = importlib.util.find_spec(renamed(package))
     folders = list(spec.submodule_search_locations or ()) if spec else []
-    return sorted(p for f in folders for p in Path(f).glob("*.py") if not p.stem.startswith("_"))
+    files = sorted((folder, file) for folder in folders for file in glob.glob("[!_]*.py", root_dir=folder))
+    return {file.removesuffix(".py"): os.path.join(folder, file) for folder, file in files}
 
 
 def _dotted(name: str, allowed: Collection[str] | None) -> type[Any]:

@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
+from unittest import mock
 from uuid import uuid4
 
 import pytest
@@ -34,7 +35,6 @@ from quorate.schemas.errors import (
     StoreError,
 )
 from quorate.schemas.messages import BlobRef, Grant
-from tests.stack.servers import allowed
 
 BOTH = ["file", pytest.param("real", marks=pytest.mark.stack)]
 
@@ -490,21 +490,25 @@ class TestRedisStream:
 
         return RedisStream(redis_server.url, WallClock())
 
-    def test_a_read_wakes_up_at_the_first_entry(self, redis: Stream, run: str, redis_server: Redis) -> None:
+    def test_a_read_wakes_up_at_the_first_entry(
+        self, run: str, redis_server: Redis, monkeypatch: pytest.MonkeyPatch
+    ) -> None:
         from quorate.infra.redis_stream import RedisStream
 
-        other = RedisStream(redis_server.url, WallClock())
+        monkeypatch.setattr("quorate.infra.redis_stream.BLOCK_S", 3600.0)
+        monkeypatch.setattr("quorate.infra.redis_state.SOCKET_TIMEOUT_S", 120.0)  # ends a read that sleeps on
+        reader, writer = (RedisStream(redis_server.url, WallClock()) for _ in range(2))
         with ThreadPoolExecutor(1) as pool:
-            began = time.monotonic()
-            waiting = pool.submit(lambda: redis.read(run, START, stream_clock(redis) + 30))
-            other.append(run, "manifest", "now")
-            entries = waiting.result(10)
-        assert [e.body for e in entries] == ["now"] and time.monotonic() - began < allowed(0.9)
+            waiting = pool.submit(reader.read, run, START, stream_clock(reader) + 3600)
+            assert eventually(lambda: writer._redis.info("clients")["blocked_clients"] > 0)
+            writer.append(run, "manifest", "now")
+            assert [e.body for e in waiting.result()] == ["now"]
 
     def test_a_read_comes_back_soon_enough_to_renew_a_lease_of_five_seconds(self, redis: Stream, run: str) -> None:
-        began = time.monotonic()
-        assert redis.read(run, START, stream_clock(redis) + 30) == []
-        assert time.monotonic() - began < allowed(5 / 3)
+        with mock.patch.object(redis._redis, "xread", wraps=redis._redis.xread) as xread:
+            assert redis.read(run, START, stream_clock(redis) + 30) == []
+        (call,) = xread.call_args_list
+        assert 0 < call.kwargs["block"] < 5000 / 3
 
     def test_a_long_log_comes_in_pieces(self, redis: Stream, run: str) -> None:
         for n in range(300):
@@ -627,7 +631,7 @@ def stream_clock(stream: Stream) -> float:
     return stream.clock.now()  # type: ignore[attr-defined, no-any-return]
 
 
-def eventually(fact: Callable[[], bool], within_s: float = 5.0) -> bool:
+def eventually(fact: Callable[[], bool], within_s: float = 60.0) -> bool:
     until = time.monotonic() + within_s
     while not fact():
         if time.monotonic() > until:

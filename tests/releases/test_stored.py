@@ -19,6 +19,7 @@ from quorate.schemas.report import Report
 from quorate.workers.data import image_folders
 from tests.support import embedded
 from tests.support.command_line import Quorate, quorate, server
+from tests.support.isolation import share_drawings
 from tests.support.toys import experiment, paint
 
 __all__ = ["quorate", "server"]
@@ -34,6 +35,7 @@ def stored(tmp_path: Path) -> Path:
     with tarfile.open(SAMPLE) as sample:
         sample.extraction_filter = getattr(tarfile, "data_filter", None)  # Python 3.11.3 and older have none
         sample.extractall(tmp_path)
+    share_drawings(tmp_path / "cache")
     weights = {name: t.float() for name, t in load_file(WEIGHTS).items()}
     save_file(weights, tmp_path / "exported" / "backbone" / "open_clip_model.safetensors")
     return tmp_path

@@ -16,6 +16,7 @@ from safetensors.torch import load_file
 import quorate
 from quorate.orchestrator.api.launcher import launch
 from quorate.orchestrator.cli.audit import audit
+from tests.support.isolation import share_drawings
 
 pytestmark = pytest.mark.parametrize("method", ["fedclip", "fedavg", "gda"])
 
@@ -25,6 +26,7 @@ def stored(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     with tarfile.open(Path(__file__).with_name("runs_of_4771cda.tar.xz")) as sample:
         sample.extraction_filter = getattr(tarfile, "data_filter", None)  # Python 3.11.3 and older have none
         sample.extractall(tmp_path)
+    share_drawings(tmp_path / "cache")
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("QUORATE_CACHE", str(tmp_path / "cache"))
 

@@ -3,7 +3,6 @@
 A toy backbone saves the time to encode the images.
 """
 
-from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
@@ -16,13 +15,6 @@ from quorate.schemas.experiment import Data
 from tests.support.toys import paint, parquet
 
 SHORTER = {"tripleplay": {"generator_steps": 1, "epochs": 1}}
-
-
-@pytest.fixture(scope="module", autouse=True)
-def shared_cache(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setenv("QUORATE_CACHE", str(tmp_path_factory.mktemp("cache")))
-        yield
 
 
 def stand_in(data: Data, folder: Path) -> dict[str, Any]:

@@ -1,5 +1,6 @@
 """Every method and objective trains, evaluates, merges and predicts on a simulated GPU."""
 
+from collections import defaultdict
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
@@ -9,6 +10,7 @@ import torch
 from PIL import Image
 
 import quorate
+from quorate.schemas.run_records import Event
 from quorate.workers import device
 from quorate.workers.execution import training_device
 from quorate.workers.plugins import names
@@ -86,7 +88,7 @@ def folder(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
 
 @pytest.fixture(scope="module")
 def table(folder: Path) -> Path:
-    return draw_scenes(folder)
+    return draw_scenes(folder, 120)
 
 
 def painted(method: str, params: dict[str, Any], **changes: Any) -> dict[str, Any]:
@@ -101,7 +103,7 @@ def painted(method: str, params: dict[str, Any], **changes: Any) -> dict[str, An
     } | changes  # fmt: skip
 
 
-def run_and_predict(asked: dict[str, Any]) -> None:
+def run_and_predict(asked: dict[str, Any]) -> quorate.Result:
     with simulated_gpu() as gpu:
         result = quorate.run(asked, verbose=False)
         assert gpu.refused == []
@@ -110,6 +112,7 @@ def run_and_predict(asked: dict[str, Any]) -> None:
     assert gpu.refused == [] and result.details.status == "finished" and result.accuracy is not None
     if result.details.version:
         assert ("cuda: simulated" in result.details.trained_on) == (asked["device"] != "cpu")
+    return result
 
 
 def predict(result: quorate.Result, texts: list[str]) -> None:
@@ -169,9 +172,15 @@ def test_a_run_with_little_memory_ends_in_the_same_model(method: str, params: di
 @pytest.mark.parametrize(("objective", "method"), [pair for pair in ABLE if pair != ("captions", "promptfl")])
 def test_an_objective_is_learnt_on_a_gpu(objective: str, method: str, table: Path) -> None:
     asked = painted(method, {})
-    run_and_predict(
+    result = run_and_predict(
         scenes_experiment(table, objective) | {k: asked[k] for k in ("device", "model", "method", "rounds")}
     )
+    losses = defaultdict(list)
+    for event in map(Event.model_validate_json, (result.folder / "journal.jsonl").read_text().splitlines()):
+        if event.event == "accepted":
+            losses[event.client].append(event.facts["metrics"]["loss"])
+    fell = [last < first for first, *_, last in (of for of in losses.values() if len(of) > 1)]
+    assert (fell and all(fell)) or method == "zero_shot", losses
 
 
 @pytest.mark.parametrize(

@@ -3,11 +3,11 @@
 The kinds are those of an undisturbed run, so none is forgotten: what is put, deleted, sent, uploaded, and said.
 """
 
-import contextlib
 import json
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from pathlib import Path
+from statistics import median_low
 from typing import Any
 
 import pytest
@@ -18,8 +18,8 @@ from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.storage import run_folder
 from quorate.orchestrator.storage.commits import Commits
 from quorate.schemas.experiment import Experiment
-from tests.support.crashes import facts
-from tests.support.embedded import Fused, Killed, ignore, runtime
+from tests.support.crashes import Snapshots, facts
+from tests.support.embedded import Fuse, Fused, Killed, ignore, runtime
 from tests.support.run_audit import whole
 from tests.support.small_runs import EVERY_MODE, small
 from tests.support.tiers import Sweep
@@ -34,25 +34,18 @@ TABLE = PLAN | DESCRIBE | INIT | ASK | WORK | FOLD | EVALUATE | REPORT
 
 
 @dataclass
-class Step:
-    """Notes each operation by its kind; blows before or after the n-th of a kind."""
+class Steps:
+    """Notes each operation by its kind."""
 
-    kind: str = ""
-    left: int = 0
-    after: bool = False
     seen: list[str] = field(default_factory=list)
 
     def around(self, operation: Callable[..., Any], *given: Any, **named: Any) -> Any:
-        kind = kind_of(operation.__name__, *given)
-        self.seen.append(kind)
-        self.left -= kind == self.kind
-        now = kind == self.kind and self.left == 0
-        if now and not self.after:
-            raise Killed
-        result = operation(*given, **named)
-        if now:
-            raise Killed
-        return result
+        self.seen.append(kind_of(operation.__name__, *given))
+        return operation(*given, **named)
+
+    def middle(self, kind: str) -> int:
+        """The number of the middle operation of a kind."""
+        return median_low(place for place, seen in enumerate(self.seen, start=1) if seen == kind)
 
 
 def kind_of(name: str, *given: Any) -> str:
@@ -76,7 +69,7 @@ def _kind(task_id: str) -> str:
     return next((k for k in ("describe", "init", "evaluate", "merge") if k in task_id), "train")
 
 
-def lives(experiment: Experiment, root: Path, step: Step) -> run_folder.Outcome:
+def lives(experiment: Experiment, root: Path, step: Steps | Snapshots) -> run_folder.Outcome:
     """One life of a run, of which every operation is noted."""
     plain = runtime(root)
     worker = plain.bus.execute.__self__  # type: ignore[attr-defined]
@@ -102,17 +95,20 @@ def test_killed_at_each_step_a_run_ends_as_if_undisturbed(
     images: Path, tmp_path: Path, mode: str, sweep: Sweep
 ) -> None:
     made = small(images, codec={"name": "fp16"}, **EVERY_MODE[mode])
-    alone = Step()
+    alone = Steps()
     undisturbed = facts(lives(made, tmp_path / "alone", alone))
     assert set(alone.seen) >= TABLE
-    for kind in sweep(sorted(set(alone.seen))):
-        middle = (alone.seen.count(kind) + 1) // 2
-        for after in (False, True) if kind in ASK | FOLD else (False,):  # behind one is before the next
-            root = tmp_path / f"{kind}-{after}"
-            with contextlib.suppress(Killed):
-                lives(made, root, Step(kind, middle, after))
-                raise AssertionError(f"it never came to {kind}")
-            assert facts(lives(made, root, Step())) == undisturbed, f"killed {'after' if after else 'before'} {kind}"
+    points = [
+        (alone.middle(kind), after)
+        for kind in sorted(set(alone.seen))
+        for after in ((False, True) if kind in ASK | FOLD else (False,))  # behind one is before the next
+    ]
+    snapshots = Snapshots(tmp_path / "copied", sweep(points))
+    lives(made, snapshots.root, snapshots)
+    assert snapshots.count == len(alone.seen)
+    for place, after in snapshots.points:
+        outcome = lives(made, snapshots.folder((place, after)), Steps())
+        assert facts(outcome) == undisturbed, f"killed {'after' if after else 'before'} {alone.seen[place - 1]}"
 
 
 @pytest.mark.parametrize("after", [False, True], ids=["before", "after"])
@@ -120,11 +116,11 @@ def test_killed_while_its_results_are_kept_they_are_there_once_and_whole(
     images: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, *, after: bool
 ) -> None:
     made = small(images)
-    outcome = lives(made, tmp_path, Step())
-    step, rename = Step("rename", 1, after), Path.rename
+    outcome = lives(made, tmp_path, Steps())
+    step, rename = Fuse(1, after), Path.rename
     with monkeypatch.context() as patched, pytest.raises(Killed):
         patched.setattr(Path, "rename", lambda *given: step.around(rename, *given))
         run_folder.save(outcome, made, tmp_path / "runs")
     assert (tmp_path / "runs" / "r").exists() == after
-    kept = run_folder.save(lives(made, tmp_path, Step()), made, tmp_path / "runs")
+    kept = run_folder.save(lives(made, tmp_path, Steps()), made, tmp_path / "runs")
     assert {p.name for p in kept.iterdir()} >= {"report.json", "adapter.safetensors", "journal.jsonl"}

@@ -1,48 +1,18 @@
 """Runs commands as processes of their own, forked from one that has imported torch."""
 
 import json
-import os
 import subprocess
-import sys
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
 import yaml
 
+from tests.support.fork_server import clean_environment
+
+__all__ = ["Quorate", "Said", "clean_environment", "file", "images", "quorate", "server"]
 from tests.support.toys import paint
-
-ROOT = Path(__file__).parents[2]
-SERVER = """
-import json, os, sys, traceback
-from quorate.orchestrator.api import launcher
-from quorate.orchestrator.cli import app
-
-def work(job):
-    os.chdir(job["cwd"])
-    os.environ.update(job["env"])
-    for number, file in ((1, job["out"]), (2, job["err"])):
-        os.dup2(os.open(file, os.O_WRONLY | os.O_CREAT | os.O_TRUNC), number)
-    sys.argv = ["quorate", *job["argv"]]
-    code = 0
-    try:
-        app.main()
-    except SystemExit as e:
-        code = e.code or 0
-    except BaseException:
-        traceback.print_exc()
-        code = 99
-    sys.stdout.flush()
-    sys.stderr.flush()
-    os._exit(code)
-
-for line in sys.stdin:
-    pid = os.fork()
-    if pid == 0:
-        work(json.loads(line))
-    print(os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1]), flush=True)
-"""
 
 
 @dataclass(frozen=True)
@@ -57,31 +27,22 @@ class Said:
 Quorate = Callable[..., Said]
 
 
-def clean_environment() -> dict[str, str]:
-    kept = {k: v for k, v in os.environ.items() if not k.startswith("QUORATE_")}
-    return {**kept, "PYTHONPATH": str(ROOT), "COLUMNS": "120", "OMP_NUM_THREADS": "1"}
-
-
-@pytest.fixture(scope="module")
-def server() -> Iterator[subprocess.Popen[str]]:
-    command = [sys.executable, "-W", "ignore", "-c", SERVER]
-    with subprocess.Popen(command, stdin=-1, stdout=-1, text=True, env=clean_environment(), cwd=ROOT) as process:
-        yield process
-        assert process.stdin is not None
-        process.stdin.close()
+@pytest.fixture
+def server(fork_server: subprocess.Popen[str]) -> subprocess.Popen[str]:
+    return fork_server
 
 
 @pytest.fixture
-def quorate(server: subprocess.Popen[str], tmp_path: Path) -> Quorate:
-    assert server.stdin is not None and server.stdout is not None
+def quorate(fork_server: subprocess.Popen[str], tmp_path: Path) -> Quorate:
+    assert fork_server.stdin is not None and fork_server.stdout is not None
 
     def ask(*argv: str, **env: str) -> Said:
-        assert server.stdin is not None and server.stdout is not None
+        assert fork_server.stdin is not None and fork_server.stdout is not None
         files = {"out": str(tmp_path / "stdout.log"), "err": str(tmp_path / "stderr.log")}
         env = {"QUORATE_CACHE": str(tmp_path / "cache"), **env}
-        server.stdin.write(json.dumps({"argv": argv, "cwd": str(tmp_path), "env": env, **files}) + "\n")
-        server.stdin.flush()
-        code = int(server.stdout.readline())
+        fork_server.stdin.write(json.dumps({"argv": argv, "cwd": str(tmp_path), "env": env, **files}) + "\n")
+        fork_server.stdin.flush()
+        code = int(fork_server.stdout.readline())
         return Said(code, Path(files["out"]).read_text(), Path(files["err"]).read_text())
 
     return ask

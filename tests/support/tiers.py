@@ -1,11 +1,18 @@
-"""A plugin of pytest that divides the tests into a fast and a slow tier."""
+"""A plugin of pytest that divides the tests into a fast and a slow tier.
 
-from collections.abc import Callable, Iterable
+A test is slow if it has the mark `slow`, or if tests/slow.txt says so. A test with the fixture `sweep` is also run by
+the slow tier, which tries all of its points.
+"""
+
+import re
+from collections.abc import Callable, Iterable, Sequence
+from pathlib import Path
 from typing import Any
 
 import pytest
 
 Sweep = Callable[[Iterable[Any]], list[Any]]
+TESTS = Path(__file__).parents[1]
 FEW = 3
 
 
@@ -13,9 +20,38 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--exhaustive", action="store_true", help="try all points of each sweep, and not only a few")
 
 
+@pytest.hookimpl(tryfirst=True)  # before -m selects
+def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
+    table = read_table((TESTS / "slow.txt").read_text(encoding="utf-8").splitlines())
+    for item in items:
+        if is_slow(item.nodeid.removeprefix("tests/"), table):
+            item.add_marker("slow")
+        if "sweep" in getattr(item, "fixturenames", ()):
+            item.add_marker("sweep")
+
+
+def read_table(lines: Sequence[str]) -> dict[str, bool]:
+    """Whether each named file, test or case is slow. An indented line names a test of the file above it."""
+    table, file = {}, ""
+    for line in lines:
+        if found := re.fullmatch(r"( *)(slow|fast) +(.+)", line):
+            indented, tier, name = found.groups()
+            file = file if indented else name
+            table[f"{file}::{name}" if indented else file] = tier == "slow"
+        elif line and not line.startswith("#"):
+            raise pytest.UsageError(f"tests/slow.txt: a line must begin with slow or fast: {line}")
+    return table
+
+
+def is_slow(case: str, table: dict[str, bool]) -> bool:
+    """What the table says of the case, or else of its test, or else of its file."""
+    names = (case, case.partition("[")[0], case.partition("::")[0])
+    return next((table[name] for name in names if name in table), False)
+
+
 @pytest.fixture
 def sweep(request: pytest.FixtureRequest) -> Sweep:
-    """Chooses the points that a test tries: a few, or all with `--exhaustive`. Such a test is in both tiers."""
+    """Chooses the points that a test tries: a few, or all with `--exhaustive`."""
     return list if request.config.getoption("--exhaustive") else few
 
 

@@ -67,17 +67,24 @@ def _sources() -> Sources:
     return {".".join(p.relative_to(ROOT).with_suffix("").parts).removesuffix(".__init__"): p.read_text() for p in paths}
 
 
+@functools.cache
+def _nodes(source: str) -> list[ast.stmt]:
+    """The imports and functions of a module, which is all that the rules look at."""
+    kinds = ast.Import | ast.ImportFrom | ast.FunctionDef | ast.AsyncFunctionDef
+    return [node for node in ast.walk(ast.parse(source)) if isinstance(node, kinds)]
+
+
 def _imports(source: str) -> Iterator[tuple[str, bool]]:
     """(imported dotted name, whether it is imported at import time) of a module; relative imports as they are."""
-    tree = ast.parse(source)
-    inner = {n for f in ast.walk(tree) if isinstance(f, ast.FunctionDef) for n in ast.walk(f)}
-    for node in ast.walk(tree):
+    functions = [range(f.lineno, f.end_lineno + 1) for f in _nodes(source) if isinstance(f, ast.FunctionDef)]
+    for node in _nodes(source):
+        is_at_top = not any(node.lineno in lines for lines in functions)
         if isinstance(node, ast.Import):
-            yield from ((alias.name.removeprefix("quorate."), node not in inner) for alias in node.names)
+            yield from ((alias.name.removeprefix("quorate."), is_at_top) for alias in node.names)
         if isinstance(node, ast.ImportFrom):
             module = "." * node.level + (node.module or "").removeprefix("quorate.")
-            yield module, node not in inner
-            yield from ((f"{module}.{alias.name}", node not in inner) for alias in node.names)
+            yield module, is_at_top
+            yield from ((f"{module}.{alias.name}", is_at_top) for alias in node.names)
 
 
 def leftwards(module: str, source: str) -> list[str]:
@@ -136,7 +143,7 @@ def short(module: str, source: str) -> list[str]:
 def too_long(module: str, source: str) -> list[str]:
     """Modules and functions over their limits, in lines."""
     found = {module: len(source.splitlines()) - LONGEST_MODULE}
-    for node in ast.walk(ast.parse(source)):
+    for node in _nodes(source):
         if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef):
             found[f"{module}.{node.name}"] = (node.end_lineno or 0) - node.lineno + 1 - LONGEST_FUNCTION
     return [name for name, over in found.items() if over > 0]
@@ -144,7 +151,7 @@ def too_long(module: str, source: str) -> list[str]:
 
 def synchronous(module: str, source: str) -> list[str]:
     """`async def`: asynchronous is the protocol, not the code."""
-    return [f"{module}.{n.name}" for n in ast.walk(ast.parse(source)) if isinstance(n, ast.AsyncFunctionDef)]
+    return [f"{module}.{n.name}" for n in _nodes(source) if isinstance(n, ast.AsyncFunctionDef)]
 
 
 def _within(module: str, homes: tuple[str, ...]) -> bool:
@@ -237,14 +244,14 @@ def _test_modules(source: str) -> list[str]:
 
 
 FRESH = """
-import json, pkgutil, sys, time
+import json, pkgutil, sys
 from pathlib import Path
 from quorate import infra, schemas
 for package in (schemas, infra):
     for found in pkgutil.iter_modules(package.__path__, package.__name__ + "."):
         if not any(server in found.name for server in ("celery", "redis", "s3")):
             __import__(found.name)
-HEAVY = ("torch", "torchvision", "open_clip", "celery", "kombu", "redis", "minio", "numpy")
+HEAVY = ("torch", "torchvision", "open_clip", "celery", "kombu", "redis", "minio", "numpy", "matplotlib")
 loaded = {"contracts": [m for m in HEAVY if m in sys.modules]}
 
 from quorate.orchestrator.cli import app as cli
@@ -260,7 +267,7 @@ command("list")
 command("runs")
 command("report", "done")
 command("cache")
-loaded["cpu_s"] = time.process_time()
+loaded["modules"] = len(sys.modules)
 
 import quorate.orchestrator.api.launcher, quorate.orchestrator.run
 from quorate.orchestrator.experiment.loader import plan, read_experiment
@@ -268,7 +275,9 @@ made = plan(read_experiment(Path(DEMO)))
 from quorate.workers.plugins import names, plugin_class
 from quorate.orchestrator.experiment.plugin_list import FAMILIES
 loaded["plugins"] = [plugin_class(f, n).__name__ for f in FAMILIES.values() for n in names(f)]
-loaded["orchestrator"] = [m for m in ("torch", "open_clip", "celery", "redis", "minio") if m in sys.modules]
+import torch, quorate.workers.layers
+quorate.workers.layers.random_linear(2, 2, torch.Generator())
+loaded["orchestrator"] = [m for m in ("torch", "sympy", "open_clip", "celery", "redis", "minio") if m in sys.modules]
 print(json.dumps(loaded), file=sys.stderr)
 """
 
@@ -278,21 +287,19 @@ def test_contracts_and_looking_commands_are_light_and_the_orchestrator_never_loa
     report.parent.mkdir(parents=True)
     report.write_text(json.dumps(REPORT))
     program = FRESH.replace("DEMO", repr(str(ROOT / "experiments" / "demo.yaml")))
-    clean = {k: v for k, v in os.environ.items() if not k.startswith("QUORATE_")}
     ran = subprocess.run(
         [sys.executable, "-c", program],
         cwd=tmp_path,
-        env={**clean, "PYTHONPATH": str(ROOT), "XDG_CACHE_HOME": str(tmp_path / "cache")},
+        env=os.environ | {"PYTHONPATH": str(ROOT), "QUORATE_CACHE": str(tmp_path / "cache")},
         capture_output=True,
         text=True,
-        timeout=120,
         check=False,
     )
     assert ran.returncode == 0, ran.stderr
     loaded = json.loads(ran.stderr.splitlines()[-1])
     for light in ("contracts", "version", "list", "runs", "report", "cache"):
         assert loaded[light] == [], light
-    assert loaded["cpu_s"] < 3  # all five commands together; importing torch alone takes longer
+    assert loaded["modules"] < 800  # all five commands together; torch alone has more
     assert len(loaded["plugins"]) >= 12
     assert loaded["orchestrator"] == ["torch"]
     assert not (tmp_path / ".quorate").exists()  # looking makes no folders

@@ -1,5 +1,6 @@
 """Blobs over a bad connection: cut transfers and a store that does not answer, until the task's deadline."""
 
+import contextlib
 import socket
 import threading
 import time
@@ -19,21 +20,16 @@ from quorate.workers.execution.blob_client import BlobClient, FutureUpload
 DATA = bytes(range(256)) * 1000
 REF = BlobRef(key="k", sha256=digest(DATA), size=len(DATA))
 MODEL = bytes(20_000_000)
-BLOCK = 16_384
 
 
 class ObjectStore(ThreadingHTTPServer):
-    """An object store with one key. faults: what it does with the next requests instead of answering them.
-
-    rate: the bandwidth of the connection, in bytes per second.
-    """
+    """An object store with one key. faults: what it does with the next requests instead of answering them."""
 
     daemon_threads = True
 
     def __init__(self) -> None:
         super().__init__(("127.0.0.1", 0), Handler)
         self.socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 65536)
-        self.rate = float("inf")
         self.stored: bytes | None = None
         self.faults: list[str] = []
         self.requests = 0
@@ -69,7 +65,7 @@ class Handler(BaseHTTPRequestHandler):
             self.rfile.read(length // 2)
             self.close_connection = True
             return
-        data = b"".join(self.throttled(self.rfile.read(min(BLOCK, length - at)) for at in range(0, length, BLOCK)))
+        data = self.rfile.read(length)
         if len(data) < length:
             self.close_connection = True
             return
@@ -87,18 +83,9 @@ class Handler(BaseHTTPRequestHandler):
         if status in (429, 503):
             self.send_header("retry-after", "60")  # MinIO says so each time
         self.end_headers()
-        said = body[: len(body) // 2] if cut else body
-        for block in self.throttled(said[at : at + BLOCK] for at in range(0, len(said), BLOCK)):
-            self.wfile.write(block)
+        with contextlib.suppress(ConnectionError):  # the client may give up
+            self.wfile.write(body[: len(body) // 2] if cut else body)
         self.close_connection = True
-
-    def throttled(self, blocks: Iterator[bytes]) -> Iterator[bytes]:
-        """The blocks, at the store's rate."""
-        began, moved = time.monotonic(), 0
-        for block in blocks:
-            moved += len(block)
-            time.sleep(max(0.0, moved / self.server.rate - (time.monotonic() - began)))
-            yield block
 
     def log_message(self, *_: object) -> None:
         """Say nothing."""
@@ -144,13 +131,14 @@ def test_an_upload_whose_answer_is_lost_finds_its_own_bytes(store: ObjectStore, 
 
 @pytest.mark.parametrize("answer", ["503", "429"])
 def test_a_store_that_says_later_is_asked_within_seconds_whatever_it_proposes(
-    store: ObjectStore, client: BlobClient, answer: str
+    store: ObjectStore, client: BlobClient, answer: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     store.stored, store.faults = DATA, [answer] * 4  # the connection pool gives up after four
-    began = time.monotonic()
+    waits: list[float] = []
+    monkeypatch.setattr(time, "sleep", waits.append)
     assert client.get(store.ref()) == DATA
     assert store.requests == 5
-    assert time.monotonic() - began < 30
+    assert 0 < sum(waits) < 30
 
 
 def test_a_write_that_meets_another_one_is_done_again(store: ObjectStore, client: BlobClient) -> None:
@@ -195,10 +183,22 @@ def test_at_the_deadline_of_the_task_it_gives_up(
 
 
 @pytest.fixture
-def slow(store: ObjectStore, client: BlobClient, monkeypatch: pytest.MonkeyPatch) -> BlobClient:
-    """A client with 2 MB per second, whose bandwidth counts after a tenth of the deadline, however short that is."""
+def slow(client: BlobClient, monkeypatch: pytest.MonkeyPatch) -> BlobClient:
+    """A client with 2 MB per second, whose bandwidth counts after a tenth of the deadline, however short that is.
+
+    Its time passes only while bytes move.
+    """
+    now, moved, update = 0.0, 0, bandwidth.BandwidthMeter.update
+
+    def move(meter: bandwidth.BandwidthMeter, transferred: int) -> None:
+        nonlocal now, moved
+        now, moved = now + max(0, transferred - moved) / 2e6, transferred
+        update(meter, transferred)
+
+    monkeypatch.setattr(bandwidth.BandwidthMeter, "update", move)
     monkeypatch.setattr(bandwidth, "MIN_MEASURED_S", 0.0)
-    store.rate = 2e6
+    for module in (bandwidth, blob_client):
+        monkeypatch.setattr(module, "time", SimpleNamespace(monotonic=lambda: now))
     return client
 
 
@@ -208,7 +208,6 @@ def test_a_model_that_cannot_come_in_time_is_refused_at_once_with_the_reason_and
     store.stored = MODEL
     slow.start_task(5.0)
     ref = Ref(blob=BlobRef(key="k", sha256=digest(MODEL), size=len(MODEL)), grant=store.grant("GET"))
-    began = time.monotonic()
     with pytest.raises(
         ConnectionTooSlow, match=r"^transferring 20 MB takes about \d+ s at 1\d Mbit per second"
     ) as said:
@@ -216,7 +215,7 @@ def test_a_model_that_cannot_come_in_time_is_refused_at_once_with_the_reason_and
     assert "but the deadline is 5 s" in said.value.message
     advised = int(said.value.hint.removeprefix("raise rounds.deadline_s to at least "))
     assert 20 <= advised <= 30  # 10 s for the model, and as long for an update
-    assert time.monotonic() - began < 4 and store.requests == 1
+    assert blob_client.time.monotonic() < 1 and store.requests == 1
 
 
 def test_a_model_that_comes_in_time_is_not_refused_and_what_goes_back_is_seen_beforehand(

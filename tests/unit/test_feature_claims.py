@@ -116,9 +116,14 @@ def test_of_a_damaged_file_no_claim_is_left_and_the_next_one_holds(store: Sqlite
     assert two.take(["a", "b"]) == set()
 
 
-def test_a_shelf_that_cannot_be_written_keeps_nobody_waiting(tmp_path: Path) -> None:
+def test_a_shelf_that_cannot_be_written_keeps_nobody_waiting(
+    tmp_path: Path, passing: Callable[[Callable[[int], None]], None]
+) -> None:
+    looks: list[int] = []
+    passing(looks.append)
     (tmp_path / "file").write_text("a file where a folder should be")
     one = EncodingClaims(SqliteStore(tmp_path / "file" / "x.sqlite"))
     one.beat()
     one.drop(["a"])
     one.wait(["a"])
+    assert looks == []

@@ -11,7 +11,7 @@ def commands(venv: Path, *words: str) -> str:
     return subprocess.check_output(dry_run, cwd=Path(__file__).parents[2], text=True)
 
 
-@pytest.mark.parametrize("target", ["demo", "servers", "check", "test", "test-stack", "test-faults"])
+@pytest.mark.parametrize("target", ["demo", "servers", "check", "test", "test-slow", "test-stack", "test-faults"])
 def test_only_developers_get_their_tools(target: str, tmp_path: Path) -> None:
     said = commands(tmp_path, target)
     assert "-r requirements/torch.txt" in said

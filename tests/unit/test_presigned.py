@@ -100,17 +100,16 @@ def test_an_upload_takes_as_long_as_it_needs(trusted: Path | None) -> None:
 
 def test_a_line_that_stands_still_is_given_up(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(presigned, "STILL_S", 0.1)
-    over, began = threading.Event(), time.monotonic()
+    over = threading.Event()
 
     def still(client: socket.socket) -> None:
         head(client)
-        over.wait(20)
+        over.wait()
 
-    with served(still) as url:
+    with served(still) as url, contextlib.ExitStack() as afterwards:
+        afterwards.callback(over.set)  # the server is silent until the client has given up
         with pytest.raises(BlobUnavailable, match=r"^PUT failed: nothing moved for 0.1 s$"):
             presigned.put(grant(url, "PUT"), bytes(20 * MB))
-        over.set()
-    assert time.monotonic() - began < 20
 
 
 def test_a_connection_that_is_refused_or_cut_is_told_without_the_url() -> None:

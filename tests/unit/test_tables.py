@@ -3,7 +3,7 @@
 import codecs
 import csv
 import io
-import time
+import tracemalloc
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
@@ -122,7 +122,10 @@ def test_what_is_no_encoding_of_text_is_refused(name: str) -> None:
 def test_a_file_over_the_limit_is_refused_at_once(tmp_path: Path) -> None:
     with (tmp_path / "t.csv").open("wb") as file:
         file.truncate(LARGEST + 1)
-    began = time.process_time()
-    with pytest.raises(DataError, match=f"at most {LARGEST} are read"):
-        open_table(tmp_path / "t.csv", _fit)
-    assert time.process_time() - began < 1
+    tracemalloc.start()
+    try:
+        with pytest.raises(DataError, match=f"at most {LARGEST} are read"):
+            open_table(tmp_path / "t.csv", _fit)
+        assert tracemalloc.get_traced_memory()[1] < LARGEST // 100, "it was read"
+    finally:
+        tracemalloc.stop()
