@@ -101,19 +101,19 @@ DISCLOSURES = (
         {"Claim": "host config digests key_id files"},
     ),
     Disclosure(
-        "how its workers run: their random names, device, backbone, load, times, and numbers of encoded images",
+        "how its workers run: their random names, version, device, backbone, load, times, and numbers of encoded images",
         {
             "Manifest": "wire run task_id attempt worker results outputs encodes seconds device",
             "Description": "fingerprint",
             "ClientResult": "encodes",
             "Label": "encodes",
-            "metrics": "queries alone_overdue",
+            "metrics": "queries alone_overdue per_class_withheld",
         },
     ),
     Disclosure(
         "why a task failed, without paths or anything about the data",
         {
-            "TaskFailure": "wire run task_id attempt code message unreadable refused",
+            "TaskFailure": "wire run task_id attempt code message unreadable refused pending",
             "ClientResult": "failed unreadable",
         },
     ),

@@ -32,6 +32,14 @@ class SettingsError(ConfigError):
     """A setting in the environment (URL, credentials, folder) is wrong."""
 
 
+class Refused(ConfigError):
+    """A site does not agree to a task. The message goes to the run, so it must say nothing about the site's data."""
+
+
+class ApprovalPending(Refused):
+    """The site's owner has not approved the experiment yet. The same task may succeed later."""
+
+
 class DataError(QuorateError):
     """Images, folders, splits or partitions are not usable.
 
@@ -77,6 +85,10 @@ class StoreError(QuorateError):
 
 class StoreUnavailable(StoreError):
     """The state store or the stream does not answer, or is not ready. A retry may succeed."""
+
+
+class LedgerError(StoreError):
+    """The ledger of a site cannot be written or read, so nothing may leave."""
 
 
 class ConnectionTooSlow(QuorateError):

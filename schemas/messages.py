@@ -222,6 +222,7 @@ class TaskFailure(Frozen):
     code: `client` is final; after `infra` (a store, a lost process) and `grant` (expired) the task is sent again.
     unreadable: the data caused the failure, so no other worker can execute the task either.
     refused: the site does not agree to this run, so sending the task again is of no use.
+    pending: the refusal only lasts until the site's owner has approved the experiment, so ask again.
     """
 
     wire: Wire = WIRE
@@ -232,6 +233,7 @@ class TaskFailure(Frozen):
     message: str = Field(max_length=2000)
     unreadable: bool = Field(default=False, exclude_if=operator.not_)
     refused: bool = Field(default=False, exclude_if=operator.not_)
+    pending: bool = Field(default=False, exclude_if=operator.not_)
 
 
 def to_loop(message: Manifest | TaskFailure, sender: str | None = None) -> str:
@@ -246,6 +248,8 @@ def to_loop(message: Manifest | TaskFailure, sender: str | None = None) -> str:
     elif sender == f"0.3.0{REVISION}":
         unknown = {"predictions": {"histograms"}, "zero_shot_predictions": {"histograms"}, "baselines": True}
         new["results"] = {"__all__": unknown}
+    if is_before_0_3 or (sender or "").startswith(("0.3.", "0.4.", "0.5.")):
+        new |= {"refused": True, "pending": True}
     if is_before_0_3:
         new["device"] = True
     if sender == "":

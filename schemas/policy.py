@@ -1,7 +1,65 @@
 """What a site agrees to: the `policy` of its site.yaml."""
 
-from quorate.schemas.base import Frozen
+from collections.abc import Iterator
+from typing import Literal, Self
+
+from pydantic import Field, SerializerFunctionWrapHandler, model_serializer, model_validator
+
+from quorate.schemas.base import Frozen, Shown
+
+DELTA = 1e-5
 
 
 class Policy(Frozen):
-    """Which runs a site works for, and what it tells them. The default allows everything."""
+    """Which runs a site works for, and what it tells them. The default allows everything.
+
+    methods: those allowed. backbones: those allowed: a plugin, a name on the hub, `MODEL:TAG`, or a path of weights.
+    masks: require `secure_aggregation`. epsilon: the most that all runs spend together.
+    delta, unit: with `epsilon`, the largest delta of a run, and the least that it must protect.
+    per_class: whether scores per class may leave. min_count: the smallest number of images that may be reported.
+    approve: each experiment waits for `quorate approve`.
+    """
+
+    methods: tuple[Shown, ...] | None = None
+    backbones: tuple[Shown, ...] | None = None
+    masks: bool = False
+    epsilon: float | None = Field(default=None, gt=0)
+    delta: float = Field(default=DELTA, gt=0, le=0.1)
+    unit: Literal["image", "group"] = "image"
+    per_class: bool = True
+    min_count: int = Field(default=1, ge=1)
+    approve: bool = False
+
+    @model_validator(mode="after")
+    def _check_epsilon(self) -> Self:
+        if self.epsilon is None and (self.delta, self.unit) != (DELTA, "image"):
+            raise ValueError("`delta` and `unit` have no effect without `epsilon`")
+        return self
+
+    @model_serializer(mode="wrap")
+    def _omit_defaults(self, serialise: SerializerFunctionWrapHandler) -> dict[str, object]:
+        fields = type(self).model_fields
+        return {key: value for key, value in serialise(self).items() if value != fields[key].default}
+
+    def is_too_few(self, count: float) -> bool:
+        """Whether a number of images is too small to be reported. Zero is not."""
+        return 0 < count < self.min_count
+
+    def lines(self) -> list[str]:
+        """The policy in a few short lines for its owner."""
+        return list(self._rules()) or ["any run is allowed"]
+
+    def _rules(self) -> Iterator[str]:
+        for name, allowed in (("methods", self.methods), ("backbones", self.backbones)):
+            if allowed is not None:
+                yield f"{name}: {', '.join(allowed) or 'none'}"
+        if self.masks:
+            yield "only masked updates leave"
+        if self.epsilon:
+            yield f"all runs spend epsilon {self.epsilon:g} per {self.unit} at most, with delta {self.delta:g} each"
+        if not self.per_class:
+            yield "no scores per class leave"
+        if self.min_count > 1:
+            yield f"no count below {self.min_count} images leaves"
+        if self.approve:
+            yield "each experiment waits for `quorate approve`"

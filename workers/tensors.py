@@ -11,6 +11,7 @@ import torch
 from safetensors import SafetensorError
 from safetensors.torch import load, save
 
+from quorate.infra.safetensors_header import read_header
 from quorate.schemas.base import derive
 from quorate.schemas.errors import CodecError
 
@@ -68,13 +69,7 @@ def unpack(data: bytes) -> Tensors:
 
 def metadata(data: bytes) -> dict[str, str]:
     """The metadata of safetensors bytes. Raises CodecError for anything else."""
-    try:
-        size = int.from_bytes(data[:8], "little")
-        header = json.loads(data[8 : 8 + size])
-        fields = header.get("__metadata__", {})
-        return {str(k): str(v) for k, v in fields.items()}
-    except (ValueError, AttributeError, RecursionError) as e:
-        raise CodecError(f"not safetensors: {str(e)[:200]}") from None
+    return read_header(data)[1]
 
 
 def check_dtypes(tensors: Tensors, dtype: torch.dtype) -> Tensors:

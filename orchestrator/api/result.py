@@ -295,7 +295,8 @@ class Result:
 
     def _check_unchanged(self) -> None:
         """Raises ConfigError if the folder holds another result by now."""
-        if run_folder.read_report(self.folder / run_folder.REPORT) != self._report:
+        now = run_folder.read_report(self.folder / run_folder.REPORT)
+        if (now.version, now.adapter_sha256) != (self._report.version, self._report.adapter_sha256):
             message = f"this result is version {self.details.version} of {self.name}, whose files have been replaced"
             raise ConfigError(message, hint=f"quorate.load({self.name!r}) reads the new ones")
 

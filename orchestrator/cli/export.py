@@ -7,6 +7,8 @@ import click
 from quorate.infra import logs
 from quorate.orchestrator.api.starting_message import print_starting
 from quorate.orchestrator.cli.options import BEST, CLIENT, FILE, GROUP, PLUGIN, SITE, WEIGHTS
+from quorate.orchestrator.cli.result_options import VERSION, result_folder
+from quorate.orchestrator.export.result_lookup import Wanted
 
 
 @click.command()
@@ -14,6 +16,7 @@ from quorate.orchestrator.cli.options import BEST, CLIENT, FILE, GROUP, PLUGIN, 
 @click.option("--to", required=True, type=FILE, metavar="DIR", help="The new folder.")
 @click.option("--onnx", is_flag=True, help="Also write model.onnx, and check it with onnxruntime.")
 @BEST
+@VERSION
 @GROUP
 @CLIENT
 @SITE
@@ -24,6 +27,7 @@ def export(  # noqa: PLR0917 (click names each)
     to: Path,
     onnx: bool,
     best: bool,
+    version: int | None,
     group: str | None,
     client: str | None,
     site: Path | None,
@@ -35,9 +39,11 @@ def export(  # noqa: PLR0917 (click names each)
     from quorate.orchestrator.export import bundle  # noqa: PLC0415
 
     logs.setup("error")
-    personal = bundle.export(
-        run, to, group=group, client=client, weights=weights, plugins=plugins, best=best, site=site, onnx=onnx
-    )
+    with result_folder(Wanted(run, version, best, client, site)) as found:
+        personal = bundle.export(
+            found.run, to, group=group, client=client, weights=weights, plugins=plugins, best=found.best, site=site,
+            onnx=onnx,
+        )  # fmt: skip
     click.echo(f"{to}/ holds {', '.join(sorted(p.name for p in to.iterdir()))}")
     if personal:
         click.echo(personal)

@@ -11,12 +11,15 @@ import click
 from quorate.infra import logs, settings
 from quorate.orchestrator.api.starting_message import print_starting
 from quorate.orchestrator.cli.options import BEST, CLIENT, FILE, GROUP, PLUGIN, SITE, WEIGHTS
+from quorate.orchestrator.cli.result_options import VERSION, result_folder
+from quorate.orchestrator.export.result_lookup import Wanted
 from quorate.orchestrator.formatting import path_text, percent, print_error
 from quorate.orchestrator.storage.run_folder import find_best
 from quorate.schemas.adapter import AdapterFacts
 from quorate.schemas.errors import DataError
 
 if TYPE_CHECKING:
+    from quorate.workers.inference.adapter_file import Adapter
     from quorate.workers.inference.classifier import Classifier
 
 WIDEST_PATH = 48
@@ -33,6 +36,7 @@ MAX_NAMED = 10
 @click.option("--text", "texts", multiple=True, help="A text to choose from, after training on captions. Repeat it.")
 @click.option("--json", "as_json", is_flag=True, help="Print one JSON document.")
 @BEST
+@VERSION
 @GROUP
 @CLIENT
 @SITE
@@ -45,6 +49,7 @@ def predict(  # noqa: PLR0917 (click names each)
     texts: tuple[str, ...],
     as_json: bool,
     best: bool,
+    version: int | None,
     group: str | None,
     client: str | None,
     site: Path | None,
@@ -58,9 +63,7 @@ def predict(  # noqa: PLR0917 (click names each)
     The exit code is 1 if an image cannot be read.
     """
     print_starting(None, quiet=as_json)
-    from quorate.orchestrator.export.client_model import chosen  # noqa: PLC0415
     from quorate.workers.device import use_exact_arithmetic  # noqa: PLC0415
-    from quorate.workers.inference.adapter_file import with_weights  # noqa: PLC0415
     from quorate.workers.inference.classifier import classifier  # noqa: PLC0415
     from quorate.workers.pixels.decoding import FORMAT_NAMES, find_images  # noqa: PLC0415
 
@@ -68,7 +71,7 @@ def predict(  # noqa: PLR0917 (click names each)
     paths, others = find_images(images)
     if not paths:
         raise DataError(f"there is no image in {images[0]}", hint=FORMAT_NAMES)
-    read = with_weights(chosen(find_best(adapter) if best else adapter, group, client, plugins, site), weights)
+    read = _read_adapter(Wanted(str(adapter), version, best, client, site), group, plugins, weights)
     _note_personal_models(read.facts, plugins)
     use_exact_arithmetic()
     model = classifier(read, settings.read().cache, plugins).among(texts)
@@ -78,6 +81,15 @@ def predict(  # noqa: PLR0917 (click names each)
         print_error(f"left out {len(others)} of {len(paths) + len(others)} files (not images): {names}")
     if unreadable:
         sys.exit(1)
+
+
+def _read_adapter(wanted: Wanted, group: str | None, plugins: tuple[str, ...], weights: Path | None) -> "Adapter":
+    from quorate.orchestrator.export.client_model import chosen  # noqa: PLC0415
+    from quorate.workers.inference.adapter_file import with_weights  # noqa: PLC0415
+
+    with result_folder(wanted) as found:
+        path = find_best(Path(found.run)) if found.best else Path(found.run)
+        return with_weights(chosen(path, group, wanted.client, plugins, wanted.site), weights)
 
 
 def _note_personal_models(facts: AdapterFacts, plugins: tuple[str, ...]) -> None:

@@ -15,6 +15,7 @@ from quorate.orchestrator.storage import run_folder
 from quorate.orchestrator.storage.journal import read_journal
 from quorate.orchestrator.storage.outages import warn_once
 from quorate.orchestrator.storage.run_folder import read_report
+from quorate.orchestrator.storage.snapshots import is_snapshot
 from quorate.schemas.adapter import AdapterFacts
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import ConfigError
@@ -122,7 +123,8 @@ def export(
     environment, tag, fit = settings.read(), _export.tag(adapter.facts.backbone), adapter.facts.fit
     model = classifier(with_weights(adapter, weights), environment.cache, plugins)
     is_personal = client is None and not report.privacy and has_personal_models(adapter.facts.method.name)
-    clients = personal_adapters(adapter, events, connect_blobs(environment, warn_once)) if is_personal else {}
+    are_stored = is_personal and not is_snapshot(events)
+    clients = personal_adapters(adapter, events, connect_blobs(environment, warn_once)) if are_stored else {}
     _refuse_other_backbones(adapter, clients)
     with run_folder.atomic_folder(to) as part:
         if tag is None:

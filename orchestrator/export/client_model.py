@@ -13,6 +13,7 @@ from quorate.orchestrator.storage import personal_models, run_folder
 from quorate.orchestrator.storage.commits import Commits
 from quorate.orchestrator.storage.journal import read_journal
 from quorate.orchestrator.storage.outages import warn_once
+from quorate.orchestrator.storage.snapshots import is_snapshot
 from quorate.schemas.adapter import PERSONAL, PRIVATE
 from quorate.schemas.errors import BlobError, CodecError, ConfigError, StoreError
 from quorate.schemas.evaluations import Evaluations
@@ -20,7 +21,7 @@ from quorate.schemas.experiment import with_fit
 from quorate.schemas.messages import OWN, BlobRef
 from quorate.schemas.run_records import Event, home
 from quorate.workers.execution.private_state import PrivateFiles
-from quorate.workers.execution.site import read_site
+from quorate.workers.governance.site_file import site_here
 from quorate.workers.inference.adapter_file import Adapter, by_group, of_group
 from quorate.workers.method import Method
 from quorate.workers.methods._adapters_of_clients import AdaptersOfClients, backbone_fingerprint
@@ -39,10 +40,8 @@ def chosen(
     """The adapter at a path (see `run_folder.find_adapter`), for the client or the group if one is named.
 
     plugins: those from outside of Quorate that may be loaded; None allows all. site: the site.yaml of the site that
-    keeps the client's personal model. Raises ConfigError.
+    keeps the client's personal model, by default the one in the current folder. Raises ConfigError.
     """
-    if site and client is None:
-        raise ConfigError("a site keeps the personal models of its clients", hint="name one with --client")
     adapter = run_folder.read_run_adapter(path)
     if path.name == run_folder.BEST and has_personal_models(adapter.facts.method.name, plugins):
         hint = f"run it again with rounds.versions: {adapter.facts.version}"
@@ -58,7 +57,7 @@ def chosen(
     folder = run_folder.find_adapter(path).parent
     events = read_journal(folder)
     _check_client(adapter, events, client)
-    trained = _of_client(adapter, events, client, plugins, site)
+    trained = _of_client(adapter, events, client, plugins, site=site, folder=folder)
     if model := personal_models.references(events, adapter.facts.version).get(client):
         if model.key.startswith(OWN):
             tensors = _at_site(site, adapter.facts.run, client, model.sha256, adapter.facts.version)
@@ -67,8 +66,9 @@ def chosen(
         return _personal(trained, client, tensors, PERSONAL)
     if Evaluations(events[:1]).spec.get("personal"):
         hint = f"run again with rounds.versions: {adapter.facts.version}, or name no client"
+        hint = "only the last evaluation of a run makes one" if is_snapshot(events) else hint
         raise ConfigError(f"{client} has no personal model of version {adapter.facts.version}", hint=hint)
-    if trained.facts.client is None and len(by_group(adapter)) < 2:
+    if trained.facts.client is None and trained.facts.group is None and len(by_group(adapter)) < 2:
         raise ConfigError(f"{adapter.facts.method.name} has one model for all clients", hint="do not name a client")
     return trained
 
@@ -92,16 +92,28 @@ def _in_folder(folder: Path, model: BlobRef) -> Tensors:
         raise ConfigError(f"{path} is missing or damaged", hint="copy the whole folder of the run") from None
 
 
+def _beside(folder: Path, sha256: str) -> Tensors:
+    """The private state with this hash, if the folder of a snapshot has it; else empty. Raises ConfigError."""
+    model = BlobRef(key="", sha256=sha256, size=0)
+    path = folder / personal_models.file_name(model)
+    return _in_folder(folder, model.model_copy(update={"size": path.stat().st_size})) if path.is_file() else {}
+
+
 def _of_client(
-    adapter: Adapter, events: list[Event], client: str, plugins: Collection[str] | None, site: Path | None
-) -> Adapter:
+    adapter: Adapter, events: list[Event], client: str, plugins: Collection[str] | None, *, site: Path | None,
+    folder: Path,
+) -> Adapter:  # fmt: skip
     """The model that the method has trained for a client: its own, or else that of its group."""
     facts, is_grouped = adapter.facts, len(by_group(adapter)) > 1
     group = _stored_group(adapter, events, client) if is_grouped and not facts.groups else facts.groups.get(client)
     shared = of_group(adapter, group)
     if has_personal_models(facts.method.name, plugins):
         if kept := next((e.facts.get("private", {}).get(client) for e in events if e.event == "finished"), None):
-            return _personal(shared, client, of_method(_at_site(site, facts.run, client, kept)))
+            state = _beside(folder, kept) or _at_site(site, facts.run, client, kept)
+            return _personal(shared, client, of_method(state))
+        if is_snapshot(events):
+            hint = "a client has one after its first update, and keeps only the newest"
+            raise ConfigError(f"the personal model of {client} at version {facts.version} is not stored", hint=hint)
         found = personal_adapters(shared, events, connect_blobs(settings.read(), warn_once), [client])
         if client not in found:
             raise ConfigError(
@@ -126,10 +138,10 @@ def _stored_group(adapter: Adapter, events: list[Event], client: str) -> str:
 
 def _at_site(site: Path | None, run: str, client: str, sha256: str, version: int | None = None) -> Tensors:
     """The private state of a site's client, or what it has adapted from a version. Raises ConfigError."""
-    if site is None:
-        hint = "copy the folder of the run to that site, and add --data site.yaml there"
+    if (here := site_here(site)) is None:
+        hint = "run this command in that site's folder, or add --data site.yaml there"
         raise ConfigError(f"the personal model of {client} never leaves its site", hint=hint)
-    folder = read_site(site).private
+    folder = here.private
     if state := PrivateFiles(folder).find(run, client if version is None else folder_name(client, version), sha256):
         return state
     hint = "name the site.yaml of the worker that has trained it"

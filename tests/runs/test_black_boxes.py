@@ -18,6 +18,7 @@ from quorate.schemas.base import Choice
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Data, SiteData
 from quorate.workers.execution.site import Site
+from quorate.workers.governance.ledger import Ledger
 from quorate.workers.methods._black_box import BlackBox, Querying, black_box
 from quorate.workers.plugins import load
 from tests.support.toys import paint, setting
@@ -151,6 +152,8 @@ def test_a_site_uses_only_the_black_boxes_that_it_lists(service: Service, tmp_pa
     willing = bench("willing", service.url, service.url)
     (result,) = willing.do(willing.office.task("train", "t", ["north"], model=willing.model(), own=True)).results
     assert result.metrics["queries"] == sum(service.sizes) > 0
+    sent = [line for line in Ledger(tmp_path / "kept").records(print) if line.what == "images"]
+    assert [(line.to, line.content["images"]) for line in sent] == [(service.url, size) for size in service.sizes]
 
 
 def test_a_run_counts_what_the_endpoint_got_and_predicts_only_with_consent(

@@ -103,8 +103,10 @@ def test_a_site_uses_the_personal_model_that_it_keeps(tmp_path: Path, capsys: py
     model = quorate.load("own", client="elsewhere", site="site.yaml", plugins=[TOY]).model
     assert model.adapter.logits.weight.equal(kept["weight"])
     words = ["predict", "own", IMAGE, "--plugin", TOY]
+    command.main([*words, "--client", "elsewhere"], standalone_mode=False)  # site.yaml is in this folder
+    Path("site.yaml").rename("clinic.yaml")
     with pytest.raises(ConfigError, match=r"add --data site\.yaml"):
         command.main([*words, "--client", "elsewhere"], standalone_mode=False)
-    for more, is_shared in (([], True), (["--client", "elsewhere", "--data", "site.yaml"], False)):
+    for more, is_shared in (([], True), (["--client", "elsewhere", "--data", "clinic.yaml"], False)):
         command.main([*words, *more], standalone_mode=False)
         assert ("this is the shared model" in capsys.readouterr().err) == is_shared

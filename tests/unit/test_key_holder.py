@@ -40,7 +40,9 @@ def served(tmp_path_factory):
 
 def training(served, tmp_path, site="north", public_key=None, **changes):
     bench = Bench(tmp_path, site=Site(site, served[1]), **{"secure_aggregation": True, **changes})
-    task = bench.office.task("train", "t", [site], model=bench.model(), own=True)
+    pool = Bench(tmp_path, "pool")  # the site would refuse to make version 0 of most of these runs
+    model = bench.office.put("model", pool.office.blobs.get(pool.model()))
+    task = bench.office.task("train", "t", [site], model=model, own=True)
     return bench, task.model_copy(update={"protection": Protection(public_key=public_key or served[0].public_key())})
 
 

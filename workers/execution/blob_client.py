@@ -43,10 +43,11 @@ class BlobClient:
     files: whether grants may name files. At a site they may not, or someone else could choose which of its files are
     read and written. retry_until, deadline: by `time.monotonic`; no retry starts after the first, and the loop does not
     wait for a result after the second. bandwidth: as measured by the task's last transfer.
+    before_upload: gets the key and the bytes of every upload, and may raise to prevent it.
     """
 
-    def __init__(self, *, files: bool = True) -> None:
-        self.files = files
+    def __init__(self, *, files: bool = True, before_upload: Callable[[str, bytes], None] | None = None) -> None:
+        self.files, self._before_upload = files, before_upload
         self.started = self.retry_until = self.deadline = float("-inf")
         self.deadline_key, self.bandwidth = ROUND_DEADLINE, BandwidthMeter(0.0)
 
@@ -68,6 +69,8 @@ class BlobClient:
         Raises BlobError, ConfigError, and ConnectionTooSlow, also if `later` could not be uploaded in time.
         """
         self._check_grants(target.put, target.get)
+        if self._before_upload:
+            self._before_upload(target.key, data)
         try:
             return self._retry(lambda: blobs.put(target, data, self._monitor(len(data), later=later))), data
         except BlobExists:

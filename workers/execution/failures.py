@@ -17,12 +17,15 @@ from pydantic import ValidationError
 
 from quorate import __version__
 from quorate.schemas.errors import (
+    ApprovalPending,
     BlobError,
     ConfigError,
     ConnectionTooSlow,
     DataError,
     GrantRefused,
+    PluginError,
     QuorateError,
+    Refused,
     StoreError,
     WorkerFault,
 )
@@ -56,8 +59,14 @@ def task_failure(task: Task | TaskReference, error: Exception, site: Site | None
     message = overdue(task.deadline_s, task.deadline_key) if is_timeout(error) else public_message(error, site)
     return TaskFailure(
         run=task.run, task_id=task.task_id, attempt=task.attempt, code=failure_code(error, site), message=message,
-        unreadable=isinstance(error, DataError),
+        unreadable=isinstance(error, DataError), refused=site is not None and is_refusal(error),
+        pending=isinstance(error, ApprovalPending),
     )  # fmt: skip
+
+
+def is_refusal(error: Exception) -> bool:
+    """Whether a site's file causes the error: its policy, its enrolment, or its lists of plugins and endpoints."""
+    return isinstance(error, Refused | PluginError)
 
 
 def public_message(error: Exception, site: Site | None = None) -> str:
@@ -66,7 +75,7 @@ def public_message(error: Exception, site: Site | None = None) -> str:
     message = str(error) if isinstance(error, QuorateError) else f"{type(error).__name__}: {error}"
     if site:
         message = message.replace(f"the machine {socket.gethostname()} ", f"a machine of site {site.name} ")
-    if site and not _may_leave_site(error, message):
+    if site and not isinstance(error, Refused) and not _may_leave_site(error, message):
         message = f"{type(error).__name__} at site {site.name}: see the worker's log there"
     return redact_urls(message).encode(errors="backslashreplace").decode()[:2000]
 
@@ -87,7 +96,7 @@ def machine_fault(error: Exception) -> WorkerFault | None:
     """The error as a fault of this machine, or None if it is the task's. A GPU that now fails a test is to blame."""
     if isinstance(error, WorkerFault):
         return error
-    if isinstance(error, BlobError | StoreError) or is_timeout(error):
+    if isinstance(error, BlobError | StoreError | Refused) or is_timeout(error):
         return None
     reason = next(filter(None, map(_machine_problem, _causes(error))), "")
     if not reason and (problem := device.retest()):

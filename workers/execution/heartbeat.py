@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterator
 import structlog
 
 from quorate.infra.stream import Author, StreamWriter
-from quorate.schemas.errors import StoreError, StoreUnavailable
+from quorate.schemas.errors import LedgerError, StoreError, StoreUnavailable
 from quorate.schemas.messages import Task, TaskReference
 
 INTERVAL_S, HEARTBEAT_S = 1.0, 3.0
@@ -49,6 +49,9 @@ def report(stream: StreamWriter, task: Task | TaskReference, author: Author, bod
     while True:
         try:
             stream.append(task.run, author, body)
+            return
+        except LedgerError as e:
+            log.error("not reporting the result", error=str(e))
             return
         except StoreUnavailable as e:
             if time.monotonic() > until:

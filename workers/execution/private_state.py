@@ -100,7 +100,7 @@ PrivateStore = PrivateBlobs | PrivateFiles
 
 def _delete_unused_runs(root: Path, before: float) -> None:
     """Delete the private state of runs that was last used before that time, and nothing else."""
-    for run in [p for p in root.glob("*") if p.is_dir()]:
+    for run in [p for p in root.glob("[!.]*") if p.is_dir()]:  # hidden folders hold the site's records
         files = [p for p in run.glob("*/*.safetensors") if re.fullmatch("[0-9a-f]{64}", p.stem)]
         if files and max(p.stat().st_mtime for p in files) < before:
             for path in files:

@@ -33,6 +33,7 @@ from quorate.workers.execution.blob_client import BlobClient
 from quorate.workers.execution.run_data import RunData
 from quorate.workers.execution.site import Site
 from quorate.workers.execution.targets import targets
+from quorate.workers.governance import refusals
 from quorate.workers.method import Examples
 from quorate.workers.plugins import load
 from quorate.workers.setting import Setting, agree
@@ -99,7 +100,9 @@ class Resources:
         return {name: t.clone() for name, t in self._model[1].items()}
 
     def features(self, backbone: Choice) -> Features:
-        """The features of a backbone, which is loaded once. Raises PluginError, ConfigError."""
+        """The features of a backbone, which is loaded once. Raises PluginError, ConfigError (Refused)."""
+        if self.site:
+            refusals.raise_first(refusals.of_backbone(self.site.data.policy, backbone))
         return _cached(
             self._features,
             canonical(backbone),

@@ -22,10 +22,12 @@ from quorate.infra.state import StateStore, claim_name
 from quorate.schemas.base import Choice, canonical
 from quorate.schemas.errors import ConfigError, DataError, StoreError
 from quorate.schemas.experiment import Data, SiteData
-from quorate.schemas.validation_errors import parse
+from quorate.schemas.policy import Policy
+from quorate.schemas.validation_errors import suggestion
 from quorate.workers.data.owners import Owners, read_owners
 from quorate.workers.execution.heartbeat import repeating
-from quorate.workers.plugins import absolute_paths, load, plugin_class, typed_params
+from quorate.workers.governance.site_file import parse_site
+from quorate.workers.plugins import absolute_paths, load, names, plugin_class, typed_params
 
 CLAIM_S, RENEW_S = 15.0, 5.0
 """How long a claim lasts after its last renewal, and how often a worker renews it."""
@@ -48,9 +50,8 @@ def read_site(path: Path) -> SiteData:
     Raises ConfigError (PluginError) with a message of one line.
     """
     document = Document(path)
-    if not document.values.get("data"):
-        raise ConfigError(f"{path} has no `data`", hint="e.g. `data: {name: folder, params: {root: images}}`")
-    site, folder = parse(SiteData, document.values, document.place, document.written), path.absolute().parent
+    site, folder = parse_site(document, path), path.absolute().parent
+    _check_policy(site.policy, document)
     dataset = plugin_class("quorate.workers.datasets", site.data.name, allowed=site.plugins)
     params = typed_params(dataset, site.data.name, site.data.params, *document.below("data", "params"))
     params = absolute_paths(dataset, params, folder)
@@ -62,7 +63,16 @@ def read_site(path: Path) -> SiteData:
         partition = Choice(name=partition.name, params=typed)
         load("quorate.workers.partitions", partition, allowed=site.plugins)
     data = site.data.model_copy(update={"params": params, "partition": partition})
-    return site.model_copy(update={"data": data, "private": folder / site.private.expanduser()})
+    return site.model_copy(update={"data": data})
+
+
+def _check_policy(policy: Policy, document: Document) -> None:
+    """Raise ConfigError for a misspelt plugin, which would make the site refuse the runs that its owner wants."""
+    for key, family in (("methods", "quorate.workers.methods"), ("backbones", "quorate.workers.models")):
+        for name in getattr(policy, key) or ():
+            if not {":", "/"} & set(name) and name not in names(family):
+                where = document.place(("policy", key))
+                raise ConfigError(f"{where}: policy.{key}: unknown name {name!r}", hint=suggestion(name, names(family)))
 
 
 def check_site(path: Path, name: str, cache: Path) -> SiteData:
@@ -197,5 +207,5 @@ def _files(root: Path) -> Iterator[tuple[str, Path]]:
     """The files under a folder with their relative names, or the one file."""
     if root.is_file():
         yield root.name, root
-    for folder, _, names in os.walk(root):
-        yield from ((str(Path(folder, name).relative_to(root)), Path(folder, name)) for name in names)
+    for folder, _, files in os.walk(root):
+        yield from ((str(Path(folder, name).relative_to(root)), Path(folder, name)) for name in files)

@@ -29,7 +29,6 @@ from quorate.schemas.messages import (
     Description,
     Manifest,
     Ref,
-    Split,
     Task,
     TaskFailure,
     TaskReference,
@@ -49,6 +48,10 @@ from quorate.workers.execution.heartbeat import HEARTBEAT_S, INTERVAL_S, repeati
 from quorate.workers.execution.private_state import PrivateBlobs, PrivateFiles, PrivateStore
 from quorate.workers.execution.resources import Resources
 from quorate.workers.execution.site import Site, shared_domains
+from quorate.workers.execution.site_result import keep_result, split_of
+from quorate.workers.governance.black_box_queries import queries_announced_to
+from quorate.workers.governance.gate import Gate
+from quorate.workers.governance.withheld_scores import allowed_part
 from quorate.workers.method import Merged, Method, State
 from quorate.workers.pipeline import Codec, expected_size, open_update, write_state
 from quorate.workers.plugins import load
@@ -79,6 +82,7 @@ class Worker:
     """Executes tasks for the pool or for one site. cache: folder of features and drawn data sets.
 
     files: it runs in the orchestrator's process, with files as stores (see BlobClient); their errors end the run.
+    site: everything that it sends then passes a Gate, which checks the policy and writes the ledger.
     shared: other workers, on other machines, serve the same queue.
     fault: why this process should take no more tasks; after one fault of its GPU, say, all later tasks would fail.
     """
@@ -89,11 +93,12 @@ class Worker:
         self, *, name: str, stream: StreamWriter, state: StateStore, cache: Path, site: Site | None = None,
         files: bool = True, shared: bool = False,
     ) -> None:  # fmt: skip
-        self.name, self.stream, self.state, self.site = name, stream, state, site
+        self._gate = Gate(site.data, stream) if site else None
+        self.name, self.stream, self.state, self.site = name, self._gate or stream, state, site
         self.files, self.shared, self._too_slow = files, shared, False
         device.use_exact_arithmetic()
         self._filler = CacheFiller()
-        self._blobs = BlobClient(files=files)
+        self._blobs = BlobClient(files=files, before_upload=self._gate.upload if self._gate else None)
         self._resources = Resources(cache, site, self._blobs)
         self._private: PrivateStore = (
             PrivateFiles(site.data.private, site.data.keep_days) if site else PrivateBlobs(self._blobs)
@@ -112,15 +117,20 @@ class Worker:
             return self._refuse(text, version_mismatch(e, sender) or ConfigError("the task is not understood"))
         self._blobs.start_task(task.deadline_s, task.deadline_key)
         self._too_slow = False
+        if self._gate:
+            self._gate.begin(task)
         heartbeats = repeating(lambda: self.state.beat(task.run, task.attempt_id, HEARTBEAT_S), INTERVAL_S)
         with structlog.contextvars.bound_contextvars(**logs.facts(task)), heartbeats:
-            author, body = self._attempt(task, started, sender)
+            with queries_announced_to(self._gate.query if self._gate else None):
+                author, body = self._attempt(task, started, sender)
             report(self.stream, task, author, body, until=started + task.deadline_s)
         if self._too_slow and self.shared:
             self._pause(task, started)
 
     def _refuse(self, text: str, reason: ConfigError) -> None:
         """Report why a task cannot be read, if the text at least names the run."""
+        if self._gate:
+            self._gate.begin(None)
         with contextlib.suppress(ValidationError, StoreError):
             address = Address.model_validate_json(text)
             failure = TaskFailure(**address.model_dump(), code="client", message=str(reason))
@@ -143,24 +153,34 @@ class Worker:
     def _attempt(self, message: Task | TaskReference, started: float, sender: str | None) -> tuple[Author, str]:
         try:
             task = fetch_task(message, self._blobs)
+            if self._gate:
+                self._gate.admit(task, self._resources.read_setting(task.setting).experiment)
             output = self._describe(task, sender) if task.kind == "describe" else self._execute(task)
         except Exception as e:  # whatever a plugin or a library raises fails this task, not the worker
             if self.files and type(e) in (BlobError, StoreError):
                 raise
-            log.warning("task failed", kind=message.kind, error=redact_urls(f"{type(e).__name__}: {e}"))
-            error = e
-            if mismatch := version_mismatch(e, sender):
-                error = WorkerFault(str(mismatch)) if isinstance(e, WorkerFault) else mismatch
-            self.fault, self._too_slow = machine_fault(error), isinstance(e, ConnectionTooSlow)
-            return "failure", to_loop(task_failure(message, error, self.site), sender)
+            return "failure", to_loop(self._failure(message, e, sender), sender)
         seconds = time.monotonic() - started
-        log.info("task done", kind=task.kind, clients=len(task.clients), seconds=round(seconds, 3))
         manifest = Manifest(
             run=task.run, task_id=task.task_id, attempt=task.attempt, worker=self.name, results=output.results,
             outputs=output.outputs, encodes=output.encodes + sum(r.encodes for r in output.results), seconds=seconds,
             device=device.name(output.device),
         )  # fmt: skip
-        return "manifest", to_loop(manifest, sender)
+        body = to_loop(manifest, sender)
+        sent = self._gate.summary(body) if self._gate else {}
+        log.info("task done", kind=task.kind, clients=len(task.clients), seconds=round(seconds, 3), **sent)
+        return "manifest", body
+
+    def _failure(self, task: Task | TaskReference, cause: Exception, sender: str | None) -> TaskFailure:
+        error = cause
+        if mismatch := version_mismatch(cause, sender):
+            error = WorkerFault(str(mismatch)) if isinstance(cause, WorkerFault) else mismatch
+        self.fault, self._too_slow = machine_fault(error), isinstance(cause, ConnectionTooSlow)
+        failure, reason = task_failure(task, error, self.site), redact_urls(f"{type(cause).__name__}: {cause}")
+        log.warning("task refused" if failure.refused else "task failed", kind=task.kind, error=reason)
+        if self._gate:
+            self._gate.has_refused = failure.refused
+        return failure
 
     def _execute(self, task: Task) -> TaskOutput:
         setting, method = self._prepare(task)
@@ -170,9 +190,12 @@ class Worker:
             return self._encode(task, setting)
         if task.kind == "merge":
             return self._refine(task, setting, method)
-        if method.traits.mixed:
-            return self._by_variant(task, setting, method)
-        return self._clients(task, setting, method)
+        run = self._by_variant if method.traits.mixed else self._clients
+        output = run(task, setting, method) if task.clients else TaskOutput()  # such a task only brings the model
+        if self.site is None or task.kind == "train":
+            return output
+        keep_result(task, self._resources, output.results)
+        return replace(output, results=tuple(allowed_part(result, self.site.data.policy) for result in output.results))
 
     def _by_variant(self, task: Task, setting: Setting, method: Method) -> TaskOutput:
         """Train or evaluate clients whose models take different inputs."""
@@ -216,7 +239,15 @@ class Worker:
                 self._resources.owners_in(task)
             if task.kind != "init" or not self.shared:
                 training_device.check(setting.experiment)
+        if self._gate and task.clients:
+            self._gate.admit_owners(self._present(task), [s.client for s in task.clients if task.kind == "train"])
         return setting, method
+
+    def _present(self, task: Task) -> Iterator[Owner]:
+        """The owners of a task, without the images that were deleted since the run began."""
+        owners = self._resources.owners_in(task)
+        known = owners.clients | owners.held_out
+        yield from (self._resources.available(known[slot.client]) for slot in task.clients if slot.client in known)
 
     @contextlib.contextmanager
     def _needed_here(self, task: Task) -> Iterator[None]:
@@ -235,11 +266,14 @@ class Worker:
         if self.site and ":" not in experiment.method.name:  # a site that does not consent says so before the rounds
             load("quorate.workers.methods", experiment.method, allowed=self._resources.allowed)
         owners, record, changes = self._resources.begin(setting, task.run)
+        if self._gate:
+            training = [name for name, owner in owners.clients.items() if len(owner.parts.train)]
+            self._gate.admit_owners((owners.clients | owners.held_out).values(), training)
         is_old_loop = sender == "" or (sender or "").startswith(("0.2.", "0.3."))
         description = Description(
             site=self.site.name if self.site else None,
-            clients={name: _count(owner) for name, owner in owners.clients.items()},
-            held_out={name: _count(owner) for name, owner in owners.held_out.items()},
+            clients={name: split_of(owner) for name, owner in owners.clients.items()},
+            held_out={name: split_of(owner) for name, owner in owners.held_out.items()},
             classes=owners.classes,
             skipped=len(owners.skipped),
             domains=shared_domains(owners, self.site.data if self.site else None),
@@ -300,11 +334,6 @@ class Worker:
     def _codec(self, setting: Setting) -> Codec:
         codec: Codec = load("quorate.workers.codecs", setting.experiment.codec, allowed=self._resources.allowed)
         return codec
-
-
-def _count(owner: Owner) -> Split:
-    parts = owner.parts
-    return Split(train=len(parts.train), val=len(parts.val), test=len(parts.test))
 
 
 def fetch_task(message: Task | TaskReference, blobs: BlobClient) -> Task:

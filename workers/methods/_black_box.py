@@ -19,6 +19,7 @@ from quorate.schemas.base import Frozen
 from quorate.schemas.errors import ConfigError, PluginError
 from quorate.workers.adapters._image_tower import image_tower
 from quorate.workers.device import within_memory
+from quorate.workers.governance.black_box_queries import announce_query
 from quorate.workers.readout import Cosine
 from quorate.workers.setting import Setting
 
@@ -115,8 +116,9 @@ def _function(name: str, classes: Sequence[str]) -> Callable[[torch.Tensor], Any
 
 def _post(endpoint: Endpoint, classes: Sequence[str], images: torch.Tensor) -> Any:
     pixels = base64.b64encode(images.cpu().numpy().astype("<f4").tobytes()).decode()
-    request = json.dumps({"classes": list(classes), "shape": list(images.shape), "images": pixels})
-    answer = endpoint.post(request.encode(), OTHER_BYTES + BYTES_PER_SCORE * len(images) * len(classes))
+    request = json.dumps({"classes": list(classes), "shape": list(images.shape), "images": pixels}).encode()
+    announce_query(endpoint.url, request, len(images))
+    answer = endpoint.post(request, OTHER_BYTES + BYTES_PER_SCORE * len(images) * len(classes))
     try:
         return json.loads(answer)["scores"]
     except (ValueError, TypeError, KeyError, RecursionError):

@@ -3,6 +3,7 @@
 import contextlib
 import os
 import sqlite3
+import stat
 import zlib
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from pathlib import Path
@@ -109,7 +110,21 @@ class SqliteStore:
         return db
 
 
+def _make_private(path: Path) -> None:
+    """Let only the owner read the file, because features show much of their images. SQLite's journals inherit that.
+
+    A file that its group may write was shared on purpose, and stays so. An existing file is not opened: closing it
+    would release the locks of this process.
+    """
+    with contextlib.suppress(OSError):  # SQLite reports what matters
+        if not path.exists():
+            path.touch(mode=0o600, exist_ok=False)
+        elif (mode := path.stat().st_mode) & 0o077 and not mode & stat.S_IWGRP:
+            path.chmod(mode & 0o700)
+
+
 def _open(path: Path, durable: bool) -> sqlite3.Connection:
+    _make_private(path)
     # One thread at a time uses a connection, but not always the thread that opened it closes it.
     db = sqlite3.connect(path, timeout=60, check_same_thread=False)
     try:

@@ -1,0 +1,92 @@
+"""`quorate approve`: the owner of a site reads and approves experiments. Never imports torch."""
+
+from collections.abc import Mapping
+from pathlib import Path
+
+import click
+import yaml
+
+from quorate.orchestrator import formatting
+from quorate.orchestrator.cli.options import SITE
+from quorate.orchestrator.formatting import ago, print_lines
+from quorate.schemas.disclosure import disclosures
+from quorate.schemas.errors import ConfigError
+from quorate.schemas.site_records import ApprovalRequest
+from quorate.workers.governance.approvals import SHOWN, Approvals, terms_of
+from quorate.workers.governance.site_file import read_site_file
+
+
+@click.command()
+@click.argument("experiment", metavar="[HASH]", required=False)
+@click.option("--yes", is_flag=True, help="Approve without asking.")
+@click.option("--revoke", is_flag=True, help="Take the approval back.")
+@SITE
+def approve(experiment: str | None, yes: bool, revoke: bool, site: Path | None) -> None:
+    """List the experiments that wait for this site, or show the one with HASH and approve it.
+
+    Experiments wait only if site.yaml has `policy: {approve: true}`. The worker needs no restart.
+    """
+    here = read_site_file(site)
+    approvals = Approvals(here.private)
+    if experiment is None:
+        if yes or revoke:
+            raise ConfigError("name the experiment by its hash", hint="quorate approve lists them")
+        _print_list(approvals, is_required=here.policy.approve)
+        return
+    sha256, request = _find(approvals.requests(), experiment)
+    if revoke:
+        approvals.revoke(sha256)
+        click.echo(f"experiment {sha256[:SHOWN]} is not approved any more")
+        return
+    _print_experiment(request)
+    if yes or _is_confirmed(sha256):
+        approvals.approve(sha256)
+        click.echo(f"approved {sha256[:SHOWN]}: the site works for it from the next task on")
+
+
+def _print_list(approvals: Approvals, *, is_required: bool) -> None:
+    rows = [
+        (sha256[:SHOWN], request.run, request.experiment.method.name,
+         "approved" if approvals.is_approved(sha256) else "waits", ago(request.time.timestamp()))
+        for sha256, request in approvals.requests().items()
+    ]  # fmt: skip
+    if rows:
+        formatting.stdout().print(formatting.table(("hash", "run", "method", "state", "asked"), rows, left=4, shrink=2))
+    if not is_required:
+        click.echo("this site asks for no approval: set `policy: {approve: true}` in site.yaml")
+    elif any("waits" in row for row in rows):
+        click.echo("`quorate approve HASH` shows an experiment and asks whether to approve it")
+    else:
+        click.echo("no experiment waits")
+
+
+def _find(requests: Mapping[str, ApprovalRequest], start: str) -> tuple[str, ApprovalRequest]:
+    """The request whose hash begins like this. Raises ConfigError."""
+    found = [sha256 for sha256 in requests if len(start) >= SHOWN and sha256.startswith(start)]
+    if len(found) != 1:
+        problem = "several experiments have" if found else "no experiment here has"
+        raise ConfigError(f"{problem} the hash {start!r}", hint="quorate approve lists them")
+    return found[0], requests[found[0]]
+
+
+def _print_experiment(request: ApprovalRequest) -> None:
+    terms, console = terms_of(request.experiment), formatting.stdout()
+    set_keys = {key: value for key, value in terms.items() if value not in (None, [])}
+    print_lines(console, yaml.safe_dump(set_keys, sort_keys=False, allow_unicode=True, default_flow_style=None))
+    experiment = request.experiment
+    lines = [
+        f"Run {request.run} plans {experiment.rounds.versions} versions with {', '.join(experiment.sites or ())}. The "
+        "coordinator may change that schedule without a new approval.",
+        f"Updates are {'masked' if experiment.secure_aggregation else 'not masked'}. Unless the policy withholds it, "
+        "this leaves the site:",
+        *(f"- {item.what}" for item in disclosures(terms)),
+    ]
+    print_lines(console, "\n".join(lines), wrap=True)
+
+
+def _is_confirmed(sha256: str) -> bool:
+    try:
+        return click.confirm(f"Approve experiment {sha256[:SHOWN]}?")
+    except click.Abort:
+        click.echo()
+        raise ConfigError("the experiment is not approved", hint="answer y, or add --yes") from None

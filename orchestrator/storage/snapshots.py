@@ -1,0 +1,203 @@
+"""One version of a run, taken out of the store as the folder of a result. The run may still be going on.
+
+Loading this module must not load torch.
+"""
+
+from collections.abc import Collection, Iterator
+from contextlib import suppress
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+from quorate.infra import files, settings
+from quorate.infra.runtime import connect_blobs
+from quorate.orchestrator.storage import keys, personal_models, run_folder
+from quorate.orchestrator.storage.commits import Commits
+from quorate.orchestrator.storage.journal import FILE as JOURNAL
+from quorate.orchestrator.storage.journal import read_ends
+from quorate.orchestrator.storage.outages import warn_once
+from quorate.schemas.adapter import AdapterFacts
+from quorate.schemas.base import canonical
+from quorate.schemas.errors import BlobMissing, ConfigError
+from quorate.schemas.evaluations import Evaluations
+from quorate.schemas.experiment import Setting
+from quorate.schemas.messages import ALL, OWN
+from quorate.schemas.run_records import Commit, Event, home
+from quorate.schemas.splits import SplitRecord
+
+if TYPE_CHECKING:
+    from quorate.workers.tensors import Tensors
+
+MOST_LISTED = 12
+"""Versions that an error message lists."""
+
+
+@dataclass(frozen=True)
+class Snapshot:
+    """A version with all that its use needs.
+
+    events: the journal as if the run had ended with this version (see `last_event`). tensors: the model of each group.
+    groups: the group of each client. more: further files by name, such as personal models.
+    """
+
+    run: str
+    events: list[Event]
+    tensors: "dict[str, Tensors]"
+    groups: dict[str, str]
+    more: dict[str, bytes] = field(default_factory=dict)
+    split: SplitRecord | None = None
+
+    @property
+    def version(self) -> int:
+        """The number of the version."""
+        return self.events[-1].version
+
+    def write(self, parent: Path) -> tuple[Path, AdapterFacts]:
+        """Write the folder `RUN@VERSION`, without a report. Returns it and the facts of its adapter. Raises OSError."""
+        from quorate.workers.inference.adapter_file import flatten_groups, serialise  # noqa: PLC0415
+        from quorate.workers.tensors import fingerprint  # noqa: PLC0415
+
+        folder, tensors = parent / f"{self.run}@{self.version}", flatten_groups(self.tensors)
+        facts = AdapterFacts.model_validate(self._facts() | {"sha256": fingerprint(tensors)})
+        with suppress(ConfigError):
+            if run_folder.read_report(folder / run_folder.REPORT).adapter_sha256 != facts.sha256:
+                (folder / run_folder.REPORT).unlink()  # of an earlier run of this name
+        contents = self.more | {JOURNAL: b"".join(canonical(event) + b"\n" for event in self.events)}
+        contents |= {run_folder.SPLIT: canonical(self.split)} if self.split else {}
+        for name, data in (contents | {run_folder.ADAPTER: serialise(facts, tensors)}).items():
+            (folder / name).parent.mkdir(parents=True, exist_ok=True)
+            files.write_whole(folder / name, data)
+        return folder, facts
+
+    def _facts(self) -> dict[str, Any]:
+        first = {event.event: event.facts for event in reversed(self.events)}
+        experiment, described, evaluations = (
+            first["started"]["experiment"],
+            first["described"],
+            Evaluations(self.events),
+        )
+        classes = evaluations.class_scores(self.version) if evaluations.spec.get("thresholds") else ()
+        only, *others = self.tensors
+        return {
+            "method": experiment["method"],
+            "objective": experiment.get("objective", "single_label"),
+            "classes": described["classes"],
+            "prompts": experiment["model"]["prompts"],
+            "backbone": experiment["model"]["backbone"],
+            "backbone_fingerprint": described["fingerprint"],
+            "run": self.run,
+            "seed": first["started"]["seed"],
+            "version": self.version,
+            "group": None if others or only == ALL else only,
+            "groups": self.groups if others else {},
+            "thresholds": [c.threshold.probability for c in classes if c.threshold],
+        }
+
+
+def last_event(after: Event, version: int, status: str, private: dict[str, str]) -> Event:
+    """The end of a snapshot's journal. private: the hash of each client's private state at this version."""
+    facts = {"status": status, "reason": "", "private": private, "snapshot": True}
+    return Event(event="finished", at=after.at, wall=after.wall, version=version, facts=facts)
+
+
+def is_snapshot(events: list[Event]) -> bool:
+    """Whether a journal is that of a snapshot, which holds all there is of its version."""
+    return bool(events and events[-1].facts.get("snapshot"))
+
+
+def split_version(named: str) -> tuple[str, int | None]:
+    """The run and the version in `RUN@VERSION`; the whole text and None for any other."""
+    run, at, version = named.rpartition("@")
+    return (run, int(version)) if run and at and version.isdecimal() and len(version) < 10 else (named, None)
+
+
+def not_stored(run: str, version: int, stored: Collection[int]) -> ConfigError:
+    """The error for a version that is not among the stored ones."""
+    listed = [str(number) for number in sorted(stored)]
+    if len(listed) > MOST_LISTED:
+        listed[3 : -MOST_LISTED + 4] = ["..."]
+    return ConfigError(
+        f"version {version} of run {run} is not stored", hint=f"there are: {', '.join(listed) or 'none'}"
+    )
+
+
+def find_version(run: str, version: int, client: str | None = None) -> "Path | Snapshot | None":
+    """A version of a run: its adapter file if the run's folder has it, or else from the store; None without a run.
+
+    run: its name or its folder. client: whose personal model is needed too. Raises ConfigError, BlobError.
+    """
+    folder, here = None, dict[int, Path]()
+    with suppress(ConfigError):
+        folder = run_folder.find_folder(run)
+    if folder:
+        report = run_folder.read_report(folder / run_folder.REPORT)
+        run, here = report.run, {report.best.version: folder / run_folder.BEST} if report.best else {}
+        here[report.version] = folder / run_folder.ADAPTER
+        if version in here:
+            return here[version]
+    stored = StoredRun.find(run)
+    if stored and folder and stored.commits.beginning()[:1] != read_ends(folder)[:1]:
+        stored = None  # another run of this name
+    if stored and (snapshot := stored.snapshot(version, client)):
+        return snapshot
+    if stored or folder:
+        raise not_stored(run, version, {*here, *(stored.versions() if stored else ())})
+    return None
+
+
+@dataclass(frozen=True)
+class StoredRun:
+    """A run in the object store, which another process may own. Everything raises BlobError."""
+
+    commits: Commits
+
+    @classmethod
+    def find(cls, run: str) -> "StoredRun | None":
+        """The run of this name in the store of the settings, if it has a version. Raises SettingsError."""
+        if not keys.is_run_name(run):
+            return None
+        stored = cls(Commits(run, connect_blobs(settings.read(), warn_once)))
+        return stored if stored._committed() else None
+
+    def versions(self) -> list[int]:
+        """The versions whose models are all there, oldest first."""
+        run, committed = self.commits.run, self._committed()
+        models = set(self.commits.blobs.keys(keys.uploads(run, "models")))
+        likely = sorted({*map(keys.model_version, models), *committed[-1:]} & set(committed))
+        commits = (self.commits.read(keys.version(run, version)) for version in likely)
+        return [c.version for c in commits if all(blob.key in models for blob in c.models[c.version].values())]
+
+    def newest(self, client: str | None = None) -> Snapshot:
+        """The last version. If the run goes on and deletes that one meanwhile, then the next."""
+        tried = None
+        while (last := self._committed()[-1]) != tried:
+            if snapshot := self.snapshot(last, client):
+                return snapshot
+            tried = last
+        raise not_stored(self.commits.run, last, self.versions())
+
+    def snapshot(self, version: int, client: str | None = None) -> Snapshot | None:
+        """A version, or None if it is not stored. client: whose personal model to take along."""
+        commits = self.commits
+        try:
+            commit = commits.read(keys.version(commits.run, version))
+            tensors = {group: commits.get_model(blob) for group, blob in commit.models[version].items()}
+        except BlobMissing:
+            return None
+        events, final = [e for e in commits.journal() if e.event != "finished"], commits.final()
+        more = dict(self._personal_files(commit, events, client))
+        own = {name: blob for name, blob in commit.private.items() if name == client}
+        private = {n: b.sha256 for n, b in own.items() if b.key.startswith(OWN) or personal_models.file_name(b) in more}
+        events.append(last_event(events[-1], version, final.status if final else "unfinished", private))
+        groups = {name: home(name, commit.assignment, tensors) for d in commit.descriptions for name in d.clients}
+        split = Setting.model_validate_json(commits.blobs.get((commits.last() or commit).setting)).split
+        return Snapshot(commits.run, events, tensors, groups, more, split)
+
+    def _personal_files(self, commit: Commit, events: list[Event], client: str | None) -> Iterator[tuple[str, bytes]]:
+        for blobs in (commit.private, personal_models.references(events, commit.version)):
+            if client in blobs and not blobs[client].key.startswith(OWN):
+                with suppress(BlobMissing):  # whoever asks for it is told that it is gone
+                    yield personal_models.file_name(blobs[client]), self.commits.blobs.get(blobs[client])
+
+    def _committed(self) -> list[int]:
+        return [keys.commit_version(key) for key in self.commits.blobs.keys(keys.versions(self.commits.run))]

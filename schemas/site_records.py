@@ -1,0 +1,68 @@
+"""What a site records in its private folder: what has left, what waits for approval, and the results of its runs."""
+
+import operator
+from typing import Any, Literal
+
+from pydantic import AwareDatetime, ConfigDict, Field
+
+from quorate.schemas.base import Frozen, Name, Sha256
+from quorate.schemas.experiment import Setting, StoredExperiment
+from quorate.schemas.messages import ClientResult, Count, Split
+
+Sent = Literal["description", "model", "update", "answer", "refusal", "failure", "images"]
+"""What can leave a site. model: version 0, made without images. answer: a manifest. images: for a black box."""
+
+
+class SentRecord(Frozen):
+    """One line of the ledger. It is written before the bytes leave, so it also stands for a transfer that failed.
+
+    kind, version: of the task. method, experiment: its name and its hash; empty if the task could not be read.
+    to: the key in the object store, `stream`, or the URL of a black box. bytes, sha256: of exactly what was sent.
+    epsilon: the budget of the whole run, in the lines that may spend of it. content: all that was sent except tensors.
+    """
+
+    model_config = ConfigDict(extra="ignore")  # a later release may record more
+
+    time: AwareDatetime
+    run: Name
+    task_id: str = ""
+    kind: str = ""
+    version: Count | None = None
+    method: str = ""
+    experiment: str = ""
+    what: Sent
+    to: str
+    bytes: Count
+    sha256: Sha256
+    masked: bool = False
+    epsilon: float | None = Field(default=None, ge=0)
+    content: dict[str, Any] = Field(default={}, exclude_if=operator.not_)
+
+
+class ApprovalRequest(Frozen):
+    """An experiment that a site was asked to work for. run, time: of the first task that asked."""
+
+    run: Name
+    time: AwareDatetime
+    experiment: StoredExperiment
+
+
+class KeptEvaluation(Frozen):
+    """What a site knows of one version of one group's model. It is stored with the tensors.
+
+    time: Unix seconds. model: the hash of the model's blob. clients, held_out, domains: all owners of the site.
+    results: of the owners in this group, with the scores that did not leave.
+    """
+
+    run: Name
+    site: Name
+    version: Count
+    group: str
+    time: float
+    code_version: str
+    setting: Setting
+    model: Sha256
+    clients: dict[Name, Split]
+    held_out: dict[Name, Split]
+    domains: dict[Name, tuple[str, ...]]
+    results: tuple[ClientResult, ...]

@@ -1,0 +1,63 @@
+"""Keeps what an evaluation task brings to a site: the model, with the site's own scores and personal models."""
+
+import time
+from collections.abc import Sequence
+from contextlib import suppress
+
+from quorate import __version__
+from quorate.schemas.errors import BlobError, CodecError
+from quorate.schemas.messages import ClientResult, Split, Task
+from quorate.schemas.site_records import KeptEvaluation
+from quorate.workers.data.owners import Owner
+from quorate.workers.execution.private_state import PrivateFiles
+from quorate.workers.execution.resources import Resources
+from quorate.workers.governance.kept_results import FACTS, MODEL, PERSONAL, PRIVATE, KeptResults
+from quorate.workers.personal_model import folder_name
+from quorate.workers.pipeline import of_method
+from quorate.workers.tensors import Tensors, pack
+
+
+def keep_result(task: Task, resources: Resources, results: Sequence[ClientResult]) -> None:
+    """Keep the model of a task with its results, if this worker serves a site. Raises StoreError, BlobError."""
+    if (site := resources.site) is None:
+        return
+    owners, model = resources.owners_in(task), task.inputs["model"]
+    kept = KeptEvaluation(
+        run=task.run,
+        site=site.name,
+        version=task.base,
+        group=task.group,
+        time=time.time(),
+        code_version=__version__,
+        setting=resources.read_setting(task.setting),
+        model=model.blob.sha256,
+        clients={name: split_of(owner) for name, owner in owners.clients.items()},
+        held_out={name: split_of(owner) for name, owner in owners.held_out.items()},
+        domains={name: owner.domains for name, owner in (owners.clients | owners.held_out).items()},
+        results=tuple(results),
+    )
+    tensors = _named(MODEL, resources.model(model)) | _of_clients(task, results, PrivateFiles(site.data.private))
+    KeptResults(site.data.private).write(kept, pack(tensors, {FACTS: kept.model_dump_json()}))
+
+
+def split_of(owner: Owner) -> Split:
+    """The numbers of an owner's images."""
+    parts = owner.parts
+    return Split(train=len(parts.train), val=len(parts.val), test=len(parts.test))
+
+
+def _of_clients(task: Task, results: Sequence[ClientResult], files: PrivateFiles) -> Tensors:
+    """Copies of the clients' own tensors, because later tasks and `keep_days` delete their files."""
+    tensors: Tensors = {}
+    for slot in task.clients:
+        with suppress(BlobError, CodecError):  # the evaluation has reported the loss
+            tensors |= _named(PRIVATE.format(slot.client), of_method(files.read(task.run, slot)))
+    for result in results:
+        if result.private:
+            personal = files.find(task.run, folder_name(result.client, task.base), result.private.sha256)
+            tensors |= _named(PERSONAL.format(result.client), personal)
+    return tensors
+
+
+def _named(prefix: str, tensors: Tensors) -> Tensors:
+    return {prefix + name: tensor for name, tensor in tensors.items()}

@@ -1,0 +1,71 @@
+"""The experiments that wait for a site's owner, and those that the owner has approved. Workers read them each time."""
+
+from contextlib import suppress
+from datetime import UTC, datetime
+from pathlib import Path
+
+from pydantic import ValidationError
+
+from quorate.infra.files import move_once, read_whole, store_errors, write_whole
+from quorate.schemas.base import canonical, digest
+from quorate.schemas.errors import ConfigError
+from quorate.schemas.experiment import Experiment
+from quorate.schemas.site_records import ApprovalRequest
+
+SHOWN = 12
+"""Digits of a hash that messages show."""
+
+LARGEST = 16 * 2**20
+
+
+def terms_of(experiment: Experiment) -> dict[str, object]:
+    """The part of an experiment that a site agrees to. The rest is the schedule, which may change during a run."""
+    terms = experiment.model_dump(mode="json", exclude={"sites", "start_s", "simulate", "rounds"})
+    return terms | {"rounds": {"floor": experiment.rounds.floor}}
+
+
+def experiment_hash(experiment: Experiment) -> str:
+    """What identifies an experiment at a site."""
+    return digest(canonical(terms_of(experiment)))
+
+
+class Approvals:
+    """A file for each experiment that was asked for, and an empty one beside it if it is approved."""
+
+    def __init__(self, private: Path) -> None:
+        self.folder = private / ".approvals"
+
+    def is_approved(self, sha256: str) -> bool:
+        """Whether the owner has approved the experiment with this hash."""
+        return self._mark(sha256).exists()
+
+    def request(self, run: str, experiment: Experiment) -> None:
+        """Put an experiment on the list, unless it is there. Raises StoreError."""
+        asked = ApprovalRequest(run=run, time=datetime.now(UTC), experiment=experiment)
+        with store_errors("the list of approvals"):
+            self.folder.mkdir(parents=True, exist_ok=True, mode=0o700)
+            with suppress(FileExistsError):
+                write_whole(self.folder / f"{experiment_hash(experiment)}.json", canonical(asked), move_once)
+
+    def requests(self) -> dict[str, ApprovalRequest]:
+        """All experiments that were asked for, by hash, oldest first. Raises ConfigError."""
+        found = sorted(map(_read, self.folder.glob("*.json")), key=lambda request: request.time)
+        return {experiment_hash(request.experiment): request for request in found}
+
+    def approve(self, sha256: str) -> None:
+        """Let the site work for an experiment. Raises OSError."""
+        write_whole(self._mark(sha256), b"")
+
+    def revoke(self, sha256: str) -> None:
+        """Make an experiment wait again. Raises OSError."""
+        self._mark(sha256).unlink(missing_ok=True)
+
+    def _mark(self, sha256: str) -> Path:
+        return self.folder / f"{sha256}.approved"
+
+
+def _read(path: Path) -> ApprovalRequest:
+    try:
+        return ApprovalRequest.model_validate_json(read_whole(path, LARGEST))
+    except (OSError, ValidationError):
+        raise ConfigError(f"{path} cannot be read", hint="delete it; the next task writes it again") from None

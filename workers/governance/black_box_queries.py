@@ -1,0 +1,26 @@
+"""Tells a site's gate of the images that a method is about to send to a black box."""
+
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from contextvars import ContextVar
+
+Listener = Callable[[str, bytes, int], None]
+"""Gets the URL, the body of the request and its number of images. It may raise to prevent the request."""
+
+_listener: ContextVar[Listener | None] = ContextVar("black_box_listener", default=None)
+
+
+@contextmanager
+def queries_announced_to(listener: Listener | None) -> Iterator[None]:
+    """Pass the requests of the block to a listener first."""
+    token = _listener.set(listener)
+    try:
+        yield
+    finally:
+        _listener.reset(token)
+
+
+def announce_query(url: str, body: bytes, images: int) -> None:
+    """Call before each request."""
+    if listener := _listener.get():
+        listener(url, body, images)

@@ -1,0 +1,120 @@
+"""The one way out of a site: checks each task against the policy, and records everything before it leaves.
+
+A site's worker uploads only through `Gate.upload` and reports only through `Gate.append`.
+"""
+
+import json
+from collections.abc import Iterable
+from datetime import UTC, datetime
+from typing import TYPE_CHECKING, Any
+
+from quorate.infra.safetensors_header import read_header
+from quorate.infra.stream import Author, Entry, StreamWriter
+from quorate.schemas.base import digest
+from quorate.schemas.errors import ApprovalPending, Refused
+from quorate.schemas.experiment import Experiment, SiteData
+from quorate.schemas.messages import Header, Task
+from quorate.schemas.site_records import Sent, SentRecord
+from quorate.workers.governance import refusals
+from quorate.workers.governance.approvals import SHOWN, Approvals, experiment_hash
+from quorate.workers.governance.ledger import Ledger
+
+if TYPE_CHECKING:
+    from quorate.workers.data.owners import Owner
+
+UPLOADS: dict[str, Sent] = {"describe": "description", "init": "model"}
+"""What a task uploads, by its kind, unless it is an update."""
+
+MASKED_TENSORS = {"masked", "sealed_seed"}
+
+
+class Gate:
+    """The gate of one worker process, for one task at a time. Everything that records raises LedgerError.
+
+    sent: the lines of the current task. has_refused: its failure is a refusal, which older loops are not told.
+    """
+
+    def __init__(self, site: SiteData, stream: StreamWriter) -> None:
+        self.site, self._stream = site, stream
+        self._ledger, self._approvals = Ledger(site.private), Approvals(site.private)
+        self.begin(None)
+
+    def begin(self, task: Header | None) -> None:
+        """Turn to a new task; None if it cannot be read. Nothing may be uploaded until it is admitted."""
+        self.sent: list[SentRecord] = []
+        self.has_refused = False
+        self._facts: dict[str, Any] = {}
+        self._admitted: Experiment | None = None
+        if task:
+            self._facts = {"run": task.run, "task_id": task.task_id, "kind": task.kind, "version": task.base}
+
+    def admit(self, task: Task, experiment: Experiment) -> None:
+        """Check a task before any work is done for it. Raises Refused (ApprovalPending), StoreError."""
+        sha256 = experiment_hash(experiment)
+        self._facts |= {"method": experiment.method.name[:256], "experiment": sha256}
+        refusals.raise_first(refusals.of_task(self.site, task, experiment))
+        self._check_budget(experiment)
+        if self.site.policy.approve and not self._approvals.is_approved(sha256):
+            self._approvals.request(task.run, experiment)
+            message = f"the owner has not approved experiment {sha256[:SHOWN]} yet"
+            raise ApprovalPending(message, hint=f"at the site: quorate approve {sha256[:SHOWN]}")
+        self._admitted = experiment
+
+    def admit_owners(self, owners: Iterable["Owner"], training: Iterable[str]) -> None:
+        """Check the owners that the task is about. training: the names of those that will train. Raises Refused."""
+        refusals.raise_first(refusals.of_clients(self.site, training))
+        refusals.raise_first(
+            refusals.of_counts(self.site.policy, owners, masked=bool(self._experiment.secure_aggregation))
+        )
+
+    def upload(self, key: str, data: bytes) -> None:
+        """Record a blob that is about to be uploaded. The first update of a run takes its epsilon. Raises Refused."""
+        experiment, what = self._experiment, UPLOADS.get(self._facts["kind"], "update")
+        if what != "update":
+            self._record(what, key, data, content=json.loads(data) if what == "description" else {})
+            return
+        tensors, label = read_header(data)
+        epsilon = experiment.privacy.epsilon if experiment.privacy else None
+        record = self._line(what, key, data, content=label, masked=tensors == MASKED_TENSORS, epsilon=epsilon)
+        self._ledger.append(record, check=lambda: self._check_budget(experiment))  # another run may have been faster
+        self.sent.append(record)
+
+    def query(self, url: str, data: bytes, images: int) -> None:
+        """Record a request that is about to be sent to a black box."""
+        self._record("images", url, data, content={"images": images})
+
+    def append(self, run: str, author: Author, body: str) -> Entry:
+        """Record an answer and add it to the stream. Repeating it after a StoreError adds no second line."""
+        data = body.encode()
+        if not self.sent or self.sent[-1].sha256 != digest(data):
+            content = json.loads(body)
+            what: Sent = "answer" if author == "manifest" else "refusal" if self.has_refused else "failure"
+            self._facts |= {"run": run, "task_id": content.get("task_id", "")}
+            self._record(what, "stream", data, content=content)
+        return self._stream.append(run, author, body)
+
+    def summary(self, answer: str) -> dict[str, object]:
+        """For the log: the method of the task, its bytes with those of the answer, and whether updates were masked."""
+        masked = [record.masked for record in self.sent if record.what == "update"]
+        size = sum(record.bytes for record in self.sent) + len(answer.encode())
+        return {"method": self._facts["method"], "bytes": size} | ({"masked": all(masked)} if masked else {})
+
+    @property
+    def _experiment(self) -> Experiment:
+        if self._admitted is None:
+            raise Refused("this site has not admitted the task")
+        return self._admitted
+
+    def _check_budget(self, experiment: Experiment) -> None:
+        if self.site.policy.epsilon and experiment.privacy:
+            run, epsilon = (self._facts["run"], self._facts["experiment"]), experiment.privacy.epsilon
+            refusals.raise_first(refusals.of_budget(self.site.policy, self._ledger.charges(), run, epsilon))
+
+    def _record(self, what: Sent, to: str, data: bytes, *, content: dict[str, Any]) -> None:
+        record = self._line(what, to, data, content=content)
+        self._ledger.append(record)
+        self.sent.append(record)
+
+    def _line(self, what: Sent, to: str, data: bytes, **more: Any) -> SentRecord:
+        sent = {"what": what, "to": to, "bytes": len(data), "sha256": digest(data)}
+        return SentRecord.model_validate({"time": datetime.now(UTC), **self._facts, **sent, **more})

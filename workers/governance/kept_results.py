@@ -1,0 +1,85 @@
+"""The results that a site keeps: the model of each evaluation task, with the site's own scores and personal models.
+
+A site cannot know which version is the last, so it keeps the newest ones. `keep_days` does not touch them.
+"""
+
+import re
+import time
+from contextlib import suppress
+from pathlib import Path
+
+from pydantic import ValidationError
+
+from quorate.infra.files import store_errors, write_whole
+from quorate.infra.safetensors_header import read_metadata
+from quorate.schemas.base import NAME, digest
+from quorate.schemas.errors import CodecError, ConfigError
+from quorate.schemas.site_records import KeptEvaluation
+from quorate.workers.governance.approvals import experiment_hash
+
+KEPT_VERSIONS = 5
+"""Versions that are kept besides version 0. With `evaluate.patience` there are as many more, so the best one stays."""
+
+FACTS = "evaluation"
+"""The field of a file's metadata that holds its KeptEvaluation."""
+
+MODEL, PRIVATE, PERSONAL = "model/", "private/{}/", "personal/{}/"
+"""Prefixes of the tensors in a file: the group's model, and a client's private state and personal model."""
+
+
+class KeptResults:
+    """One safetensors file for each version and group, under `<private>/.results/<run>/`."""
+
+    def __init__(self, private: Path) -> None:
+        self.folder = private / ".results"
+
+    def runs(self) -> list[str]:
+        """The names of the runs with a result, sorted."""
+        return sorted(folder.name for folder in self.folder.glob("*") if self.versions(folder.name))
+
+    def versions(self, run: str) -> list[int]:
+        """The versions of a run that are here, oldest first."""
+        files = (self.folder / run).glob("*.safetensors") if re.fullmatch(NAME, run) else ()
+        return sorted({int(found[1]) for file in files if (found := re.fullmatch(r"(\d+)-\w+", file.stem))})
+
+    def read(self, run: str, version: int) -> dict[Path, KeptEvaluation]:
+        """The file of each group at a version, and what the site knows of it. Raises ConfigError."""
+        return {file: _read(file) for file in self._files(run, version)}
+
+    def write(self, kept: KeptEvaluation, data: bytes) -> None:
+        """Store the file of an evaluation, and delete old versions. Raises StoreError."""
+        folder = self.folder / kept.run
+        with store_errors("the results of the site"):
+            if self._holds_namesake(kept):
+                with suppress(FileNotFoundError):  # another process was faster
+                    folder.rename(folder.with_name(f"{kept.run[:48]}.{time.strftime('%Y%m%d-%H%M%S')}"))
+            for made in (self.folder, folder):
+                made.mkdir(parents=True, exist_ok=True, mode=0o700)
+            write_whole(folder / f"{kept.version}-{digest(kept.group.encode())[:16]}.safetensors", data)
+            newest = KEPT_VERSIONS + (kept.setting.experiment.evaluate.patience or 0)
+            for version in filter(None, self.versions(kept.run)[:-newest]):
+                for file in self._files(kept.run, version):
+                    file.unlink(missing_ok=True)
+
+    def _holds_namesake(self, new: KeptEvaluation) -> bool:
+        """Whether the folder has the result of an earlier run of this name, which must be put aside."""
+        with suppress(ConfigError):
+            for version in {new.version, *self.versions(new.run)[-1:]}:
+                if any(_contradicts(old, new) for old in self.read(new.run, version).values()):
+                    return True
+        return False
+
+    def _files(self, run: str, version: int) -> list[Path]:
+        return sorted((self.folder / run).glob(f"{version}-*.safetensors"))
+
+
+def _contradicts(old: KeptEvaluation, new: KeptEvaluation) -> bool:
+    has_other_model = (old.version, old.group) == (new.version, new.group) and old.model != new.model
+    return has_other_model or experiment_hash(old.setting.experiment) != experiment_hash(new.setting.experiment)
+
+
+def _read(file: Path) -> KeptEvaluation:
+    try:
+        return KeptEvaluation.model_validate_json(read_metadata(file)[FACTS])
+    except (OSError, CodecError, KeyError, ValidationError):
+        raise ConfigError(f"{file} is damaged", hint="delete it to use an earlier version") from None

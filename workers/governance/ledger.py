@@ -1,0 +1,116 @@
+"""The ledger of a site: a line of JSON for everything that leaves. It is on the disk before anything is sent.
+
+Several processes append under a lock. A crash can leave an incomplete last line. Nothing was sent for that line, so
+readers skip it and the next writer removes it.
+"""
+
+import os
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import BinaryIO
+
+from pydantic import ValidationError
+
+from quorate.infra.files import NO_WAIT, open_regular
+from quorate.schemas.errors import LedgerError
+from quorate.schemas.site_records import SentRecord
+
+FILE = ".ledger.jsonl"
+"""No run has this name, so it cannot clash with a folder of private state."""
+
+BLOCK = 65_536
+
+Charges = dict[tuple[str, str], float]
+"""The epsilon of each run that has sent something, by its name and the hash of its experiment."""
+
+
+def charges_in(records: Iterable[SentRecord]) -> Charges:
+    """What the runs in these lines have spent. A run counts once, however often it is resumed."""
+    return {(record.run, record.experiment): record.epsilon for record in records if record.epsilon}
+
+
+class Ledger:
+    """The ledger in a private folder. Everything raises LedgerError."""
+
+    def __init__(self, private: Path) -> None:
+        self.path = private / FILE
+        self._charges: Charges = {}
+        self._position = 0
+
+    def check(self) -> None:
+        """Create the file if there is none, and so find out whether it can be written."""
+        with self._locked():
+            pass
+
+    def append(self, record: SentRecord, check: Callable[[], None] = lambda: None) -> None:
+        """Add a line and wait for the disk. check: may raise instead; no other process writes in between."""
+        with self._locked() as file:
+            _drop_incomplete_line(file)
+            check()
+            file.write(record.model_dump_json().encode() + b"\n")
+            file.flush()
+            os.fsync(file.fileno())
+
+    def records(self, on_damage: Callable[[int], None]) -> Iterator[SentRecord]:
+        """All lines, oldest first. on_damage: gets the number of each line that cannot be read."""
+        for number, line in enumerate(self._lines(0), start=1):
+            try:
+                yield SentRecord.model_validate_json(line)
+            except ValidationError:
+                on_damage(number)
+
+    def charges(self) -> Charges:
+        """What all runs have spent. It reads only the lines that are new, and none may be damaged."""
+        for line in self._lines(self._position):
+            try:
+                self._charges |= charges_in([SentRecord.model_validate_json(line)])
+            except ValidationError:
+                hint = "`quorate ledger` names the line; restore it from a backup"
+                raise LedgerError("the ledger is damaged, so the spent epsilon is unknown", hint=hint) from None
+            self._position += len(line)
+        return self._charges
+
+    def _lines(self, start: int) -> Iterator[bytes]:
+        try:
+            with open_regular(self.path) as file:
+                file.seek(start)
+                yield from (line for line in file if line.endswith(b"\n"))
+        except FileNotFoundError:
+            return
+        except OSError as e:
+            raise LedgerError(f"cannot read the ledger: {e.strerror}", hint=f"it is {self.path}") from None
+
+    @contextmanager
+    def _locked(self) -> Iterator[BinaryIO]:
+        import fcntl  # noqa: PLC0415 (Windows has none, and runs no site)
+
+        try:
+            if not self.path.exists():
+                _create(self.path)
+            with os.fdopen(os.open(self.path, os.O_RDWR | os.O_APPEND | NO_WAIT), "r+b") as file:
+                fcntl.flock(file, fcntl.LOCK_EX)
+                yield file
+        except OSError as e:
+            hint = f"nothing leaves the site until the worker can write to {self.path}"
+            raise LedgerError(f"cannot write the ledger: {e.strerror}", hint=hint) from None
+
+
+def _create(path: Path) -> None:
+    """Make an empty file that only its owner may read, and that is still there after a power cut."""
+    path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
+    path.touch(mode=0o600)
+    folder = os.open(path.parent, os.O_RDONLY)
+    try:
+        os.fsync(folder)
+    finally:
+        os.close(folder)
+
+
+def _drop_incomplete_line(file: BinaryIO) -> None:
+    size = end = os.fstat(file.fileno()).st_size
+    while end and os.pread(file.fileno(), 1, end - 1) != b"\n":
+        start = max(0, end - BLOCK)
+        end = start + os.pread(file.fileno(), end - start, start).rfind(b"\n") + 1
+    if end < size:
+        file.truncate(end)

@@ -1,0 +1,141 @@
+"""Why a site refuses a task. Each function yields the rules that are broken; the first one is sent.
+
+The reasons are made of the policy and the experiment, and of no data. The hints are for the coordinator.
+"""
+
+from collections.abc import Iterable, Iterator
+from math import fsum
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from pydantic import ValidationError
+
+from quorate.schemas.base import Choice
+from quorate.schemas.errors import Refused
+from quorate.schemas.experiment import Experiment, SiteData
+from quorate.schemas.messages import Task
+from quorate.schemas.policy import Policy
+from quorate.schemas.privacy import Enrolment
+from quorate.schemas.validation_errors import shorten
+from quorate.workers.governance.ledger import Charges
+
+if TYPE_CHECKING:
+    from quorate.workers.data.owners import Owner
+
+PRIVATE_FORMS = {"clipped_logistic": "logistic"}
+"""Methods that an experiment gets in the place of another one, if it has `privacy`."""
+
+ROUNDING = 1 + 1e-9
+"""Three runs with epsilon 0.1 fit into 0.3."""
+
+
+def raise_first(broken: Iterator[Refused]) -> None:
+    """Raise the first refusal, if there is one."""
+    if refusal := next(broken, None):
+        raise refusal
+
+
+def of_task(site: SiteData, task: Task, experiment: Experiment) -> Iterator[Refused]:
+    """The rules that need neither the data nor the ledger."""
+    policy, method = site.policy, experiment.method.name
+    if task.kind == "merge":  # it would read whatever folder the experiment calls `public`
+        yield Refused("a site does not refine merged models", hint="that is work for the pool")
+    if policy.methods is not None and not {method, PRIVATE_FORMS.get(method)} & set(policy.methods):
+        yield Refused(f"this site's policy does not allow method {shorten(method)!r}", hint=_allowed(policy.methods))
+    for backbone in _backbones(experiment):
+        yield from of_backbone(policy, backbone)
+    if (policy.masks or site.key_holder) and not experiment.secure_aggregation:
+        yield Refused("this site sends only masked updates", hint="set secure_aggregation: true in the experiment")
+    if site.key_holder:
+        yield from _of_enrolment(site.key_holder, task, experiment)
+    if policy.epsilon:
+        yield from _of_privacy(site, experiment)
+    if experiment.evaluate.counts_validation and (policy.min_count > 1 or not policy.per_class):
+        hint = "leave out evaluate.score and evaluate.thresholds"
+        yield Refused("this site's policy does not let counts per class choose the result", hint=hint)
+
+
+def of_backbone(policy: Policy, backbone: Choice) -> Iterator[Refused]:
+    """A policy may name a backbone by its plugin or by its weights, and a repository with or without a revision."""
+    source = _source(backbone)
+    names = {backbone.name, source} | ({source.partition("@")[0]} if source == backbone.params.get("repo") else set())
+    if policy.backbones is not None and not names & set(policy.backbones):
+        message = f"this site's policy does not allow backbone {shorten(source, 200)!r}"
+        yield Refused(message, hint=_allowed(policy.backbones))
+
+
+def of_budget(policy: Policy, charges: Charges, run: tuple[str, str], epsilon: float) -> Iterator[Refused]:
+    """Whether the epsilon of a run fits beside that of all others. run: as the key of its charge."""
+    spent = fsum(charge for other, charge in charges.items() if other != run)
+    if policy.epsilon and spent + epsilon > policy.epsilon * ROUNDING:
+        left = max(0.0, policy.epsilon - spent)
+        message = f"this site has epsilon {left:.6g} of {policy.epsilon:g} left, and the run needs {epsilon:g}"
+        yield Refused(message, hint="lower privacy.epsilon" if left else "")
+
+
+def of_clients(site: SiteData, clients: Iterable[str]) -> Iterator[Refused]:
+    """An enrolled site needs a token for each client that trains."""
+    if site.key_holder:
+        for client in sorted(set(clients) - site.key_holder.tokens.keys()):
+            yield Refused(f"site.yaml has no token for {client}", hint=f"quorate key-holder enrol {client}")
+
+
+def of_counts(policy: Policy, owners: Iterable["Owner"], *, masked: bool) -> Iterator[Refused]:
+    """Numbers of images that a run needs exactly, so the site can neither round nor withhold them."""
+    rule = f"this site reports no count below {policy.min_count}"
+    for owner in owners if policy.min_count > 1 else ():
+        parts = {"training": owner.parts.train, "validation": owner.parts.val, "test": owner.parts.test}
+        for name, part in parts.items():
+            if policy.is_too_few(len(part)):
+                yield Refused(f"{rule}, and one of its owners has fewer {name} images")
+        if not masked and any(map(policy.is_too_few, owner.images.take(owner.parts.train).class_counts())):
+            hint = "set secure_aggregation: true in the experiment"
+            yield Refused(f"{rule}, but an unmasked update could show that of a small class", hint=hint)
+
+
+def _of_enrolment(enrolment: Enrolment, task: Task, experiment: Experiment) -> Iterator[Refused]:
+    if experiment.rounds.floor < enrolment.threshold:
+        yield Refused(f"this site needs sums of {enrolment.threshold} or more updates", hint="raise rounds.floor")
+    key = task.protection.public_key if task.protection else ""
+    if (task.protection or task.kind == "train") and key != enrolment.public_key:
+        yield Refused("this site is enrolled with another key holder", hint="check QUORATE_KEY_HOLDER")
+
+
+def _of_privacy(site: SiteData, experiment: Experiment) -> Iterator[Refused]:
+    """A site can only vouch for noise that it adds and accounts for itself, which rules out the unit `client`."""
+    policy, privacy = site.policy, experiment.privacy
+    if privacy is None or privacy.model_dump().get("unit") not in ("group", policy.unit):
+        hint = f"set privacy: {{epsilon: ..., unit: {policy.unit}}} in the experiment"
+        yield Refused(f"this site's policy requires differential privacy per {policy.unit}", hint=hint)
+    elif privacy.delta > policy.delta:
+        yield Refused(f"this site's policy allows delta {policy.delta:g} at most", hint="lower privacy.delta")
+    if experiment.secure_aggregation and not site.key_holder:
+        message = "with masks this site adds only a share of the noise, so its policy needs an enrolment"
+        yield Refused(message, hint="enrol the site with the key holder, or leave out secure_aggregation")
+
+
+def _backbones(experiment: Experiment) -> Iterator[Choice]:
+    """That of the run, and those of the adapters in its method. Any other is refused when it is to be loaded."""
+    yield experiment.model.backbone
+    adapters = experiment.method.params.get("adapters")
+    for adapted in adapters.values() if isinstance(adapters, dict) else ():
+        try:
+            named = adapted["backbone"]
+            yield Choice.model_validate({"name": named} if isinstance(named, str) else named)
+        except (KeyError, TypeError, ValidationError):
+            continue
+
+
+def _source(backbone: Choice) -> str:
+    """Where the weights come from: a path, a repository on the hub, a tag of open_clip, or the plugin itself."""
+    params = backbone.params
+    if backbone.name != "open_clip":
+        return backbone.name
+    model = str(params.get("model") or "")
+    local = model.removeprefix("local-dir:") if model.startswith("local-dir:") else None
+    return str(params.get("weights") or params.get("repo") or local or f"{model}:{params.get('pretrained')}")
+
+
+def _allowed(names: Iterable[str]) -> str:
+    shown = ["local weights" if Path(name).is_absolute() else name for name in names]
+    return f"it allows {', '.join(dict.fromkeys(shown)) or 'none'}"

@@ -1,0 +1,41 @@
+"""Takes the scores out of an evaluation that a site's policy does not let leave.
+
+Nothing is rounded, and no single cell is left out: the other figures would then be wrong, or would give it away.
+"""
+
+from collections.abc import Iterator
+from typing import Any
+
+from quorate.schemas.class_scores import Predictions
+from quorate.schemas.messages import ClientResult
+from quorate.schemas.policy import Policy
+
+PER_CLASS = ("predictions", "zero_shot_predictions", "personal_predictions", "validation_predictions")
+RARE_CLASSES = ("tail", "tail_zero_shot", "tail_examples")
+WITHHELD = "per_class_withheld"
+"""The metric that tells the run whose images its scores per class do not cover."""
+
+
+def allowed_part(result: ClientResult, policy: Policy) -> ClientResult:
+    """The result of an evaluation as it may leave."""
+    if policy.per_class and policy.min_count == 1:
+        return result
+    counted: dict[str, Predictions] = {name: found for name in PER_CLASS if (found := getattr(result, name))}
+    metrics, rare = dict(result.metrics), result.metrics.get("tail_examples", 0)
+    if not policy.per_class or any(map(policy.is_too_few, (rare, metrics.get("examples", 0) - rare))):
+        metrics = {name: value for name, value in metrics.items() if name not in RARE_CLASSES}
+    changes: dict[str, Any] = {name: found.model_copy(update={"histograms": {}}) for name, found in counted.items()}
+    has_small_cell = any(policy.is_too_few(count) for found in counted.values() for count in _cells(found))
+    if counted and (has_small_cell or not policy.per_class):
+        baselines = result.baselines and result.baselines.model_copy(update={"commonest": None})
+        changes = dict.fromkeys(counted) | {"baselines": baselines}
+        metrics[WITHHELD] = 1.0
+    return result.model_copy(update=changes | {"metrics": metrics})
+
+
+def _cells(predictions: Predictions) -> Iterator[int]:
+    """The cells of the confusion matrix, or of that of each label."""
+    yield from (count for *_, count in predictions.cells)
+    for label in predictions.labels.values():
+        missed, wrong = label.images - label.right, label.taken - label.right
+        yield from (label.right, missed, wrong, predictions.images - label.images - wrong)
