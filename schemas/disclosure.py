@@ -101,7 +101,7 @@ DISCLOSURES = (
         {"Claim": "host config digests key_id files"},
     ),
     Disclosure(
-        "how its workers run: their random names, version, device, backbone, load, times, and numbers of encoded images",
+        "how its workers run: their random names, version, device, backbone, load, times and numbers of encoded images",
         {
             "Manifest": "wire run task_id attempt worker results outputs encodes seconds device",
             "Description": "fingerprint",
