@@ -59,15 +59,17 @@ def size(count: int) -> str:
     return f"{value:.0f} {unit}" if unit == "B" else f"{value:.1f} {unit}"
 
 
-def ago(moment: float | None) -> str:
-    """How long ago a Unix time was, e.g. `12 s ago` or `3 h ago`; a dash for None."""
-    if moment is None:
-        return "–"
-    seconds = max(0.0, time.time() - moment)
+def duration(seconds: float) -> str:
+    """A time in its largest unit of which there are two or more, e.g. `12 s` or `3 h`."""
     for unit, length in (("d", 86_400), ("h", 3600), ("min", 60)):
         if seconds >= 2 * length:
-            return f"{seconds / length:.0f} {unit} ago"
-    return f"{seconds:.0f} s ago"
+            return f"{seconds / length:.0f} {unit}"
+    return f"{seconds:.0f} s"
+
+
+def ago(moment: float | None) -> str:
+    """How long ago a Unix time was, e.g. `12 s ago`; a dash for None."""
+    return "–" if moment is None else f"{duration(max(0.0, time.time() - moment))} ago"
 
 
 def print_error(text: object, program: str = "quorate") -> None:

@@ -71,7 +71,7 @@ class Report(Frozen):
     """What a run did, and its result."""
 
     run: Name
-    status: Literal["finished", "failed", "cancelled"]
+    status: Literal["finished", "failed", "cancelled", "unfinished"]
     reason: str = Field("", description="why, if the run ended before its last version")
     version: NonNegativeInt = Field(description="number of the last committed version")
     seconds: float = Field(ge=0, description="wall seconds from the first to the last event, pauses included")

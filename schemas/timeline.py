@@ -87,6 +87,7 @@ class RunTimeline(Frozen):
     status: Status
     reason: str = ""
     method: str = ""
+    protection: str = Field(default="", exclude=True, description="whether updates are masked or the model is private")
     owner: RunOwner | None = None
     version: NonNegativeInt = 0
     versions: NonNegativeInt = Field(default=0, description="the number of its last version")

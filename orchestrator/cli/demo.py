@@ -2,7 +2,7 @@
 
 import click
 
-from quorate.orchestrator.cli.options import REPORT_JSON, RUN_NAME, SEEDS, SET
+from quorate.orchestrator.cli.options import REPORT_JSON, RUN_NAME, SEEDS, SET, VERBOSE
 from quorate.orchestrator.cli.run import run
 from quorate.orchestrator.experiment.shipped import shipped_files
 
@@ -12,13 +12,11 @@ from quorate.orchestrator.experiment.shipped import shipped_files
 @REPORT_JSON
 @SEEDS
 @SET
+@VERBOSE
 @click.pass_context
-def demo(
-    context: click.Context, name: str | None, as_json: bool, seeds: str | None, overrides: tuple[str, ...]
-) -> None:
+def demo(context: click.Context, /, **options: object) -> None:
     """Run the demo, which needs no files and no download, and write the result to runs/demo.
 
     It is experiments/demo.yaml of the repository. Its clients are simulated: how fast they answer, and who never does.
     """
-    file = shipped_files()["demo"]
-    context.invoke(run, experiment=file, name=name, as_json=as_json, seeds=seeds, overrides=overrides)
+    context.invoke(run, experiment=shipped_files()["demo"], **options)

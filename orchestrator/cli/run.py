@@ -8,7 +8,7 @@ import click
 from quorate.infra import logs
 from quorate.orchestrator import formatting
 from quorate.orchestrator.api.starting_message import print_starting
-from quorate.orchestrator.cli.options import EXPERIMENT, REPORT_JSON, RUN_NAME, SEEDS, SET
+from quorate.orchestrator.cli.options import EXPERIMENT, REPORT_JSON, RUN_NAME, SEEDS, SET, VERBOSE
 from quorate.orchestrator.reports import plain_text
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.report import Report
@@ -17,11 +17,12 @@ from quorate.schemas.report import Report
 @click.command()
 @click.argument("experiment", type=EXPERIMENT, required=False)
 @RUN_NAME
-@click.option("--resume", metavar="RUN", help="Continue a run from its last commit, as soon as its lease is free.")
+@click.option("--resume", metavar="RUN", help="Continue a run. An EXPERIMENT may give it more sites or versions.")
 @click.option("--standby", is_flag=True, help="With --resume: wait for the lease as long as it takes.")
 @REPORT_JSON
 @SEEDS
 @SET
+@VERBOSE
 def run(  # noqa: PLR0917 (click names each)
     experiment: Path | None,
     name: str | None,
@@ -30,16 +31,19 @@ def run(  # noqa: PLR0917 (click names each)
     as_json: bool,
     seeds: str | None,
     overrides: tuple[str, ...],
+    verbose: bool = False,
 ) -> None:
     """Run an EXPERIMENT, a YAML file or a name from `quorate list examples`, and write the result to runs/NAME."""
     if seeds is not None and experiment is None:
         raise ConfigError("--seeds needs an experiment file")
-    if (experiment is None) == (resume is None):
+    if experiment is None and resume is None:
         raise ConfigError("give an experiment file, or --resume RUN")
+    if resume is not None and experiment is not None and (name, seeds) != (None, None):
+        raise ConfigError("--resume names the run, so it cannot be combined with --name or --seeds")
     if standby and resume is None:
         raise ConfigError("--standby needs --resume RUN")
-    if overrides and resume is not None:
-        raise ConfigError("--set cannot be combined with --resume: a run keeps its settings", hint="start another run")
+    if overrides and experiment is None:
+        raise ConfigError("--set cannot be combined with --resume alone", hint="give the experiment file too")
     print_starting(None if seeds is not None else experiment, overrides, quiet=as_json)
     from quorate.orchestrator.api import launcher  # noqa: PLC0415
     from quorate.orchestrator.cli import multi_seed  # noqa: PLC0415
@@ -54,18 +58,19 @@ def run(  # noqa: PLR0917 (click names each)
     except launcher.Interrupted as e:
         formatting.print_error(f"interrupted; continue with: quorate run --resume {e.run}")
         sys.exit(130)
-    print_result(report, folder, as_json=as_json)
+    print_result(report, folder, as_json=as_json, verbose=verbose)
     if report.status != "finished":
         sys.exit(1)
 
 
-def print_result(report: Report, folder: Path, *, as_json: bool) -> None:
-    """Print the report of a run that has ended."""
+def print_result(report: Report, folder: Path, *, as_json: bool, verbose: bool = False) -> None:
+    """Print the summary of a run that has ended. verbose: with all figures."""
     if as_json:
         click.echo(report.model_dump_json(indent=2))
         return
     console = formatting.stdout()
-    plain_text.print_report(report, console)
-    click.echo(f"{folder}/ holds {', '.join(sorted(p.name for p in folder.iterdir()))}")
+    (plain_text.print_report if verbose else plain_text.print_summary)(report, console)
+    files = ", ".join(sorted(p.name for p in folder.iterdir())) if verbose else "the result"
+    formatting.print_lines(console, f"{folder}/ holds {files}")
     if closing := plain_text.closing_lines(report):
         formatting.print_lines(console, f"\n{closing}", wrap=True)

@@ -1,68 +1,73 @@
-"""Shows on stderr how a run progresses: in a live panel on a terminal, elsewhere with a line per version."""
+"""Shows on stderr how a run progresses: in a live panel on a terminal, elsewhere with a line now and then."""
 
 import threading
 import time
-from collections import Counter
+from collections import defaultdict
 from collections.abc import Sequence
 from itertools import accumulate
+from math import ceil
 
 from rich.console import Console, Group
 from rich.progress_bar import ProgressBar
 from rich.table import Table
 from rich.text import Text
 
-from quorate.orchestrator.formatting import counted, percent, plain, print_lines
+from quorate.orchestrator.formatting import counted, duration, percent, plain, print_lines
 from quorate.orchestrator.status_line import LiveDisplay
-from quorate.schemas.evaluations import Evaluations, mean
+from quorate.schemas import events
+from quorate.schemas.evaluations import mean
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.messages import ALL
-from quorate.schemas.privacy import PrivacySpent
 from quorate.schemas.run_records import Event
+from quorate.schemas.totals import Totals
 from quorate.workers.data.encoding_progress import EncodingRate, Step
 
 SHOWN_REPEATS = 3
-"""How many events in a row with the same reason get a line each. The others are only counted."""
+"""How many different reasons for rejected or lost updates get a line each. The others are only counted."""
+ROUTINE = ("deadline", "too stale", "moved", "counted", "run over")
+"""Reasons that are part of asynchronous training. Such updates are only counted."""
 
 CURRENT_S = 3.0
 """How long a `waiting` event stays true. The loop repeats it about once a second."""
+STEPS, STEP_S = 10, 60.0
+"""Without a panel, a version gets a line after each tenth of the run, or after so many seconds without one."""
 
 
 class ProgressDisplay(LiveDisplay):
-    """The progress of one run. Call `watch` with every event."""
+    """The progress of one run. Call `watch` with every event. verbose: print a line for every version and problem."""
 
-    def __init__(self, experiment: Experiment, run: str, console: Console, versions: int) -> None:
-        self.experiment, self.run, self.versions = experiment, run, versions
-        self.version = 0
-        self.round_counts: Counter[str] = Counter()
-        self.total_counts: Counter[str] = Counter()
-        self.evaluations = Evaluations()
-        self.shown_accuracies: set[int] = set()
-        self.at, self.started_at, self.is_virtual = 0.0, 0.0, True
-        self.last_event = time.monotonic()
-        self.loads, self.is_store_away = 0, False
-        self.problem: tuple[str, int, str] | None = None
-        self.repeats = 0
+    def __init__(
+        self, experiment: Experiment, run: str, console: Console, versions: int, *, verbose: bool = False
+    ) -> None:
+        self.experiment, self.run, self.versions, self.verbose = experiment, run, versions, verbose
+        self.totals, self.arrived, self.spent = Totals(), 0, ""
+        self.shown_accuracies, self.routine = set[int](), set(ROUTINE)
+        self.shown_reasons: dict[str, set[str]] = defaultdict(set)
+        self.at, self.last_event, self.is_store_away = 0.0, time.monotonic(), False
         self.rate, self.encoding = EncodingRate(), ""
-        self.waiting, self.waiting_since, self.waiting_until = "", float("-inf"), 0.0
+        self.waiting, self.waiting_since = "", float("-inf")
+        self.waiting_until: float | None = None
         self.lock = threading.RLock()  # the panel and the reminder run in threads of their own
         self.panel = Group()
         super().__init__(console)  # last, because it renders the first panel
 
-    def __exit__(self, *error: object) -> None:
-        with self.lock:
-            self._print_repeats()
-        super().__exit__(*error)
+    @property
+    def version(self) -> int:
+        """The last version that was made."""
+        return self.totals.version
 
     def watch(self, event: Event) -> None:
         """Take in the next event."""
         with self.lock:
-            if event.event == "waiting":
-                self._waiting(event)
-            elif event.event == "answered" and event.facts.get("task", "").startswith("v0-encode-"):
-                self.rate.encoded += event.facts["encodes"]
-                self.encoding = f"the workers are encoding images: {self.rate.encoded:,} so far"
-            else:
-                self._show(event)
+            match facts := self.totals.add(event):
+                case events.WaitingEvent():
+                    self._waiting(facts)
+                case events.AnsweredEvent() if facts.task.startswith("v0-encode-"):
+                    self.rate.encoded += facts.encodes
+                    self.encoding = f"the workers are encoding images: {self.rate.encoded:,} so far"
+                case _:
+                    self.at, self.encoding, self.last_event = event.at, "", time.monotonic()
+                    self._show(event, facts)
 
     def encoded(self, step: Step) -> None:
         """Show that this process encodes images: in the panel, or with a line every few seconds."""
@@ -91,147 +96,184 @@ class ProgressDisplay(LiveDisplay):
 
     # --- events
 
-    def _show(self, event: Event) -> None:
-        self.at, self.encoding, self.last_event = event.at, "", time.monotonic()
-        self.total_counts[event.event] += 1
-        self.round_counts[event.event] += 1
-        self.evaluations.add(event)
-        match event.event:
-            case "started":
-                self._started(event)
-            case "described":
-                self._described(event)
-            case "continued":
-                self._print(f"starting with version {event.facts['version']} of run {event.facts['run']}")
-            case "extended":
-                self._print(f"v{event.version:<3} going on to version {event.facts['versions']}")
-            case "joined":
-                names = ", ".join([*event.facts["clients"], *event.facts["held_out"]])
-                self._print(f"v{event.version:<3} {event.facts['site']} joined: {names}")
-            case "loaded":
-                self._loaded(event)
-            case "away":
-                if not self.is_store_away:
-                    self._print(f"v{event.version:<3} waiting for a store: {event.facts['reason'][:200]}", always=True)
+    def _show(self, event: Event, facts: events.Facts) -> None:
+        match facts:
+            case events.AcceptedEvent():
+                self.arrived += 1
+            case events.StartedEvent():
+                self._started(facts)
+            case events.DescribedEvent():
+                self._described(facts)
+            case events.LoadedEvent():
+                self._loaded()
+            case events.AwayEvent() if not self.is_store_away:
+                self._print(f"v{event.version:<3} waiting for a store: {facts.reason[:200]}", always=True)
                 self.is_store_away = True
-            case "warned":
-                self._print(f"warning: {event.facts['reason']}")
-            case "closed":
-                self._closed(event)
-            case "evaluated":
+            case events.ClosedEvent():
+                self._closed(facts)
+            case events.EvaluatedEvent():
                 self._evaluated(event.version)
-            case "retried" | "resent" | "rejected" | "lost" | "unevaluated" | "refused":
-                self._problem(event)
+            case events.RejectedEvent() | events.LostEvent() | events.UnevaluatedEvent() | events.ResentEvent():
+                self._problem(event, facts)
+            case events.FinishedEvent():
+                self._finished()
+            case _:
+                self._announce(event, facts)
 
-    def _waiting(self, event: Event) -> None:
-        names = self._fitting(event.facts["who"])
-        more = event.facts["more"] + len(event.facts["who"]) - len(names)
+    def _announce(self, event: Event, facts: events.Facts) -> None:
+        """Print what has changed for the run or a site."""
+        version = f"v{event.version:<3}"
+        match facts:
+            case events.WarnedEvent():
+                self._print_once("warned", facts.reason, f"warning: {facts.reason}")
+            case events.ContinuedEvent():
+                self._print(f"starting with version {facts.version} of run {facts.run}")
+            case events.ExtendedEvent():
+                self._print(f"{version} going on to version {facts.versions}")
+            case events.InvitedEvent():
+                self._print(f"{version} asking {self._names(facts.sites, 'sites')} to join")
+            case events.JoinedEvent():
+                self._print(f"{version} {facts.site} joined: {self._names([*facts.clients, *facts.held_out])}")
+            case events.RefusedEvent(site=site, reason=reason) | events.PostponedEvent(site=site, reason=reason):
+                line = f"{site} {'does not take part' if event.event == 'refused' else 'is not ready'}: {reason}"
+                self._print_once("site", line, f"{version} {line}")
+                self.routine.add(reason)  # the updates that are lost with it need no line
+            case events.PausedEvent():
+                has_begun = self.totals.counts["described"]
+                self._print(f"{self._open_version(event) if has_begun else version} paused: {facts.reason}")
+            case events.ResumedEvent():
+                self._print(f"{version} going on after a pause of {duration(facts.seconds)}")
+            case events.RetriedEvent():
+                line = f"{self._open_version(event)} {counted(facts.accepted, 'update')} at the deadline, asking again"
+                self._print_once("retried", "", line)
+
+    def _waiting(self, facts: events.WaitingEvent) -> None:
+        names = self._fitting(facts.who)
+        more = facts.more + len(facts.who) - len(names)
         self.waiting = ", ".join(names) + (f" and {more} more" if more else "")
         self.waiting_since = time.monotonic()
-        self.waiting_until = self.waiting_since + event.facts["left_s"]
+        self.waiting_until = None if facts.paused else self.waiting_since + facts.left_s
 
-    def _started(self, event: Event) -> None:
-        self.started_at, self.is_virtual = event.at, event.facts.get("virtual", True)
+    def _started(self, facts: events.StartedEvent) -> None:
         e = self.experiment
         params = e.model.backbone.params
         backbone = params.get("repo") or f"{e.model.backbone.name} {params.get('model') or ''}".strip()
-        asked = f"{self._names(e.sites, 'sites')} (for at most {e.start_s:g} s)" if e.sites else "the owners"
-        self._print(f"run {self.run}: {e.method.name} on {backbone}, seed {e.seed}; asking {asked} what data they have")
+        self._print(f"run {self.run}: {e.method.name} on {backbone}, seed {e.seed}")
+        if facts.protection:
+            self._print(facts.protection)
+        if e.sites:
+            self._print(f"asking {self._names(e.sites, 'sites')} what data they have, for at most {e.start_s:g} s")
 
-    def _described(self, event: Event) -> None:
-        facts, clients = event.facts, event.facts["clients"]
-        images = sum(sum(split.values()) for split in clients.values())
-        held_out = f"; held out: {', '.join(facts['held_out'])}" if facts["held_out"] else ""
+    def _described(self, facts: events.DescribedEvent) -> None:
+        images = sum(sum(split.values()) for split in facts.clients.values())
+        held_out = f"; held out: {', '.join(facts.held_out)}" if facts.held_out else ""
         self._print(
-            f"{counted(len(clients), 'client')} with {counted(images, 'image')}, "
-            f"{counted(len(facts['classes']), 'class') if facts['classes'] else 'captions'}{held_out}"
+            f"{counted(len(facts.clients), 'client')} with {counted(images, 'image')}, "
+            f"{counted(len(facts.classes), 'class') if facts.classes else 'captions'}{held_out}"
         )
         if self.experiment.simulate and self.experiment.simulate.dropout:
             self._print("simulated: some clients do not answer, so some updates are lost on purpose")
         for part, effect in (("train", "no training images, not asked"), ("test", "no test images, accuracy unknown")):
-            if without := sorted(c for c, split in clients.items() if not split[part]):
+            if without := sorted(c for c, split in facts.clients.items() if not split[part]):
                 self._print(f"{effect}: {', '.join(without)}")
-        for part, names in facts.get("unknown", {}).items():
+        for part, names in facts.unknown.items():
             self._print(f"simulate.{part} names unknown clients: {self._names(names)}")
-        if missing := facts.get("missing"):
-            self._print(f"starting without {', '.join(missing)}: no answer yet, can join later")
-        for site, count in facts.get("skipped", {}).items():
+        if facts.missing:
+            self._print(f"starting without {', '.join(facts.missing)}: no answer yet, can join later")
+        for site, count in facts.skipped.items():
             self._print(f"{site} skipped {counted(count, 'file')} that cannot be read as images")
 
-    def _loaded(self, event: Event) -> None:
-        self.version, self.loads = event.version, self.loads + 1
-        if event.version > 0 or self.loads > 1:  # a new run has nothing to resume
+    def _loaded(self) -> None:
+        if self.version > 0 or self.totals.counts["loaded"] > 1:  # a new run has nothing to resume
             back = "the stores are back: " if self.is_store_away else ""
-            self._print(f"v{event.version:<3} {back}resuming from this version", always=self.is_store_away)
+            self._print(f"v{self.version:<3} {back}resuming from this version", always=self.is_store_away)
         self.is_store_away = False
 
-    def _closed(self, event: Event) -> None:
-        self.version = event.version
-        without = self._names(event.facts["without"])
-        group = event.facts.get("group", ALL)
-        line = f"v{event.version:<3} {event.facts['counted']:>3} counted ({event.facts['late']} late)"
-        line += "" if group == ALL else f" of {group}"
-        line += f"  t={event.at - self.started_at:.1f} s" if event.at > self.started_at else ""  # no simulated time
-        line += f"  epsilon {PrivacySpent(**event.facts['privacy']).rounded:g}" if "privacy" in event.facts else ""
-        line += f"  without {without}" if without else ""
-        self._print(line)
-        self.round_counts.clear()
+    def _closed(self, facts: events.ClosedEvent) -> None:
+        self.arrived, self.spent = 0, f"  epsilon {facts.privacy.rounded:g}" if facts.privacy else ""
+        is_due = not self.version % ceil(max(self.versions, 1) / STEPS) or time.monotonic() > self.silent_since + STEP_S
+        if self.verbose:
+            group = "" if facts.group == ALL else f" of {facts.group}"
+            without = f"  without {self._names(facts.without)}" if facts.without else ""
+            line = f"v{self.version:<3} {facts.counted:>3} counted ({facts.late} late){group}"
+            self._print(f"{line}{self._used()}{without}")
+        elif is_due and not self.live and self.version < self.versions:
+            self._print_progress()
+
+    def _finished(self) -> None:
+        if self.totals.counts["asked"]:
+            self._print_progress()
+        if missing := self.totals.counts["unevaluated"]:
+            self._print(f"{counted(missing, 'evaluation')} did not arrive")
+        for warning in self.totals.final_warnings():
+            self._print(f"warning: {warning}")
 
     def _evaluated(self, version: int) -> None:
         """Print the accuracy of a version once all clients with test images have evaluated it."""
-        accuracies = self.evaluations.accuracies[version]
-        tested = {client for client, split in self.evaluations.clients.items() if split["test"]}
+        evaluations = self.totals.evaluations
+        accuracies = evaluations.accuracies[version]
+        tested = {client for client, split in evaluations.clients.items() if split["test"]}
         if version in self.shown_accuracies or not tested or any(accuracies.get(client) is None for client in tested):
             return
         # Version 0 is a new adapter, which may be a little less accurate than CLIP without it.
-        zero_shot = [a for client, a in self.evaluations.zero_shot.items() if client in tested]
+        zero_shot = [a for client, a in evaluations.zero_shot.items() if client in tested]
         compared = f"; zero-shot {percent(mean(zero_shot))}" if zero_shot and not self.shown_accuracies else ""
         self.shown_accuracies.add(version)
         self._print(f"v{version:<3} accuracy {self._accuracy(version)}{compared}")
 
-    def _problem(self, event: Event) -> None:
-        """Print what went wrong. Of many events in a row with the same reason, print the first few and a number."""
-        reason = event.facts.get("reason", f"{event.facts.get('accepted', 0)} updates at the deadline, asking again")
-        version = event.version
-        if event.event not in ("unevaluated", "refused"):  # it happened in the open round, which makes the next version
-            version = min(version + 1, max(self.versions, 1))
-        problem = (event.event, version, reason)
-        if problem != self.problem:
-            self._print_repeats()
-        self.problem, self.repeats = problem, self.repeats + 1
-        if self.repeats <= SHOWN_REPEATS:
-            who = event.client or event.facts.get("task") or event.facts.get("site", "")
-            detail = event.facts.get("detail", "")
-            self._print_line(f"v{version:<3} {event.event} {who}: {reason}" + (f" ({detail[:200]})" if detail else ""))
+    def _problem(self, event: Event, facts: events.Problem) -> None:
+        """Print what went wrong, if it is no routine and one of the first few reasons of its kind."""
+        is_routine = facts.reason in self.routine or isinstance(facts, events.ResentEvent)
+        if self.verbose or (not is_routine and len(self.shown_reasons[event.event]) < SHOWN_REPEATS):
+            version = (
+                f"v{event.version:<3}" if isinstance(facts, events.UnevaluatedEvent) else self._open_version(event)
+            )
+            detail = f" ({facts.detail[:200]})" if facts.detail else ""
+            line = f"{version} {event.event} {event.client or facts.task}: {facts.reason}{detail}"
+            self._print_once(event.event, facts.reason, line)
 
     # --- lines
 
     def _print(self, text: str, *, always: bool = False) -> None:
-        """Print a line, after the number of repeated problems. always: also on a quiet console."""
-        self._print_repeats()
+        """Print a line. always: also on a quiet console."""
         quiet, self.console.quiet = self.console.quiet, self.console.quiet and not always
-        self._print_line(text)
-        self.console.quiet = quiet
-
-    def _print_repeats(self) -> None:
-        if self.problem is not None and self.repeats > SHOWN_REPEATS:
-            event, version, reason = self.problem
-            self._print_line(f"v{version:<3} {event} {self.repeats - SHOWN_REPEATS} more: {reason}")
-        self.problem, self.repeats = None, 0
-
-    def _print_line(self, text: str) -> None:
         self.restart_silence()
         print_lines(self.console, plain(text), wrap=self.console.is_terminal)
+        self.console.quiet = quiet
+
+    def _print_once(self, kind: str, reason: str, text: str) -> None:
+        if self.verbose:
+            self._print(text)
+        elif reason not in self.shown_reasons[kind]:
+            self.shown_reasons[kind].add(reason)
+            self._print(text)
+
+    def _print_progress(self) -> None:
+        self._print(f"v{self.version:<3} of {self.versions}  {self._counts()}{self._used()}")
+
+    def _open_version(self, event: Event) -> str:
+        """The version that the round of an event makes."""
+        return f"v{min(event.version + 1, max(self.versions, 1)):<3}"
+
+    def _counts(self) -> str:
+        return "updates: " + ", ".join(f"{self.totals.counts[name]:,} {name}" for name in ("late", "rejected", "lost"))
+
+    def _used(self, passed: float = 0.0) -> str:
+        """The time of the run, unless it is simulated as none, and the spent privacy budget."""
+        seconds = self.at - self.totals.started_at + passed
+        return (f"  t={seconds:.1f} s" if seconds > 0 else "") + self.spent
 
     def _activity(self) -> str:
         """Whom the run waits for and how much longer at most, or that images are being encoded."""
         now = time.monotonic()
-        if self.waiting and now - self.waiting_since < CURRENT_S:
-            return f"waiting for {self.waiting}, at most {max(0.0, self.waiting_until - now):.0f} s more"
-        return self.encoding
+        if not self.waiting or now - self.waiting_since >= CURRENT_S:
+            return self.encoding
+        if self.waiting_until is None:
+            return f"paused: waiting for {self.waiting}"
+        return f"waiting for {self.waiting}, at most {max(0.0, self.waiting_until - now):.0f} s more"
 
     def _accuracy(self, version: int) -> str:
-        known = self.evaluations.at(version).clients.values()
+        known = self.totals.evaluations.at(version).clients.values()
         return f"mean {percent(mean(known))}, worst {percent(min(known))}" if known else "not yet known"
 
     def _names(self, names: Sequence[str], kind: str = "clients") -> str:
@@ -249,13 +291,10 @@ class ProgressDisplay(LiveDisplay):
 
     def _draw_panel(self) -> Group:
         quorum = self.experiment.rounds.quorum
-        arrived = self.round_counts["accepted"] + self.round_counts["late"]
         bars = Table.grid(padding=(0, 2))
-        for name, done, wanted in (("versions", self.version, self.versions), ("quorum", arrived, quorum)):
+        for name, done, wanted in (("versions", self.version, self.versions), ("quorum", self.arrived, quorum)):
             bars.add_row(name, ProgressBar(wanted or 1, min(done, wanted), width=40), f"{done}/{wanted}")
-        counts = "   ".join(f"{name} {self.total_counts[name]}" for name in ("late", "rejected", "lost"))
-        passed = 0.0 if self.is_virtual else time.monotonic() - self.last_event  # real time passes between events too
-        numbers = f"{counts}   t={self.at - self.started_at + passed:.1f} s"
-        shown = max(self.evaluations.accuracies, default=0)
+        passed = 0.0 if self.totals.started.virtual else time.monotonic() - self.last_event  # also between events
+        shown = max(self.totals.evaluations.accuracies, default=0)
         activity = self._activity() or f"accuracy v{shown}: {self._accuracy(shown)}"
-        return Group(Text(f"run {self.run}"), bars, Text(numbers), Text(plain(activity)))
+        return Group(Text(f"run {self.run}"), bars, Text(self._counts() + self._used(passed)), Text(plain(activity)))

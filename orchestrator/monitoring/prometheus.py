@@ -17,13 +17,16 @@ from prometheus_client import (
     disable_created_metrics,
     start_http_server,
 )
+from prometheus_client.core import CounterMetricFamily
 
+from quorate.schemas import events
 from quorate.schemas.class_scores import macro
 from quorate.schemas.errors import SettingsError
-from quorate.schemas.evaluations import Evaluations
+from quorate.schemas.evaluations import Evaluation
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.messages import OVERDUE
 from quorate.schemas.run_records import Event
+from quorate.schemas.totals import Totals
 
 NAMED_CLIENTS = 100
 """With more clients, accuracy is given per domain only."""
@@ -113,18 +116,18 @@ class Metrics:
     """The metrics of one run. `watch` must get every event exactly once (see monitoring.broadcast)."""
 
     def __init__(self, run: str, experiment: Experiment, versions: int) -> None:
-        self.run, self.registry = run, CollectorRegistry()
+        self.run, self.registry, self.totals = run, CollectorRegistry(), Totals()
         ProcessCollector(registry=self.registry)
-        self.counters = {name: self._counter(name, text) for name, text in COUNTERS.items()}
+        self.registry.register(self)
+        self.counters = {name: self._counter(name, text) for name, text in COUNTERS.items() if name not in self._sums()}
         self.gauges = {name: self._gauge(name, text) for name, text in GAUGES.items()}
         self.histograms = {name: self._histogram(name, *how) for name, how in HISTOGRAMS.items()}
         self.label_values: dict[str, set[str]] = {}
         self.in_flight: set[tuple[str, str]] = set()
         self.admitted: dict[tuple[str, str], int] = {}
         self.version: int | None = None
-        self.closed: Event | None = None
+        self.closed: events.ClosedEvent | None = None
         self.is_store_away = False
-        self.evaluations = Evaluations()
         rounds = experiment.rounds
         self._set("versions_wanted", versions)
         self._set("quorum", rounds.quorum)
@@ -134,101 +137,91 @@ class Metrics:
 
     def watch(self, event: Event) -> None:
         """Take in the next event."""
-        match event.event:
-            case "loaded":
-                self._loaded(event)
-            case "asked":
-                self._asked(event)
-            case "accepted" | "late" | "rejected":
-                self._arrived(event)
-            case "lost":
-                self._land(event)
-                self._add("updates_lost", reason=event.facts["reason"])
-            case "closed":
-                self.closed = event
-            case "committed":
-                self._committed(event)
-            case "described" | "joined" | "evaluated" | "unevaluated":
-                self._evaluated(event)
-            case "answered":
-                self._add("images_encoded", event.facts["encodes"])
-                self._observe("task_seconds", event.facts["seconds"])
-            case "resent":
-                self._add("tasks_resent", reason=event.facts["reason"])
-            case "away" if not self.is_store_away:
+        match facts := self.totals.add(event):
+            case events.LoadedEvent():
+                self._loaded(facts, event.version)
+            case events.Update():
+                self._follow((str(event.client), facts.task), facts)
+            case events.ClosedEvent():
+                self.closed = facts
+            case events.CommittedEvent():
+                self._committed(facts, event)
+            case events.Owners():
+                self._set("clients", len(self.totals.evaluations.clients))
+            case events.AnsweredEvent():
+                self._observe("task_seconds", facts.seconds)
+            case events.ResentEvent():
+                self._add("tasks_resent", reason=facts.reason)
+            case events.AwayEvent() if not self.is_store_away:
                 self.is_store_away = True
                 self._add("store_outages")
-            case "retried":
-                self._add("rounds_retried")
-            case "ignored":
-                self._add("messages_ignored", reason=event.facts["reason"])
+            case events.IgnoredEvent():
+                self._add("messages_ignored", reason=facts.reason)
+        if self.totals.evaluation:
+            self._evaluated(self.totals.evaluation)
+        self._set("in_flight", len(self.in_flight))
+        self._set("waiting_updates", len(self.admitted))
 
-    def _loaded(self, event: Event) -> None:
+    def collect(self) -> Iterator[CounterMetricFamily]:
+        """The counters that `Totals` keeps. The registry calls this for each request."""
+        for name, value in self._sums().items():
+            family = CounterMetricFamily(f"quorate_{name}", COUNTERS[name], labels=["run"])
+            family.add_metric([self.run], value)
+            yield family
+
+    def _sums(self) -> dict[str, int]:
+        totals, counts = self.totals, self.totals.counts
+        return {
+            "versions": counts["committed"], "updates_asked": counts["asked"], "rounds_retried": counts["retried"],
+            "evaluations_missing": counts["unevaluated"], "loads": counts["loaded"], "up_bytes": totals.bytes_up,
+            "down_bytes": totals.bytes_down, "images_encoded": totals.encodes,
+        }  # fmt: skip
+
+    def _loaded(self, facts: events.LoadedEvent, version: int) -> None:
         self.is_store_away = False
-        self._add("loads")
-        if event.version == self.version:
+        if version == self.version:
             return  # this process already knows the events since that commit
-        self.version, self.closed = event.version, None
-        self.in_flight = {(client, task) for client, task in event.facts["open"].items()}
-        self.admitted = {(client, task): base for client, task, base in event.facts["accepted"]}
-        self._set("version", event.version)
-        self._set("in_flight", len(self.in_flight))
-        self._set("waiting_updates", len(self.admitted))
+        self.version, self.closed = version, None
+        self.in_flight = set(facts.open.items())
+        self.admitted = {(client, task): base for client, task, base in facts.accepted}
+        self._set("version", version)
 
-    def _asked(self, event: Event) -> None:
-        self._add("updates_asked")
-        self._add("down_bytes", event.facts["bytes"])
-        self.in_flight.add((str(event.client), event.facts["task"]))
-        self._set("in_flight", len(self.in_flight))
+    def _follow(self, update: tuple[str, str], facts: events.Update) -> None:
+        self.in_flight.discard(update)
+        match facts:
+            case events.AskedEvent():
+                self.in_flight.add(update)
+            case events.AcceptedEvent():
+                self.admitted[update] = facts.base
+            case events.RejectedEvent():
+                self.admitted.pop(update, None)  # if its client moved to another group after the admission
+                self._add("updates_rejected", reason=facts.reason)
+            case events.LostEvent():
+                self._add("updates_lost", reason=facts.reason)
 
-    def _land(self, event: Event) -> None:
-        self.in_flight.discard((str(event.client), event.facts["task"]))
-        self._set("in_flight", len(self.in_flight))
-
-    def _arrived(self, event: Event) -> None:
-        self._land(event)
-        self._add("up_bytes", event.facts["bytes"])
-        update = str(event.client), event.facts["task"]
-        if event.event == "rejected":
-            self.admitted.pop(update, None)  # if its client moved to another group after the admission
-            self._add("updates_rejected", reason=event.facts["reason"])
-        else:
-            self.admitted[update] = event.facts["base"]
-        self._set("waiting_updates", len(self.admitted))
-
-    def _committed(self, event: Event) -> None:
+    def _committed(self, facts: events.CommittedEvent, event: Event) -> None:
         closed, self.closed, self.version = self.closed, None, event.version
-        self._add("versions")
         self._set("version", event.version)
         self._set("last_commit_timestamp_seconds", event.wall)
-        self._observe("fold_seconds", event.facts["fold_s"])
-        self._observe("commit_seconds", event.facts["commit_s"])
+        self._observe("fold_seconds", facts.fold_s)
+        self._observe("commit_seconds", facts.commit_s)
         if closed is None:
             return
-        if "privacy" in closed.facts:
-            self._set("privacy_epsilon", closed.facts["privacy"]["epsilon"])
-        self._add("updates_accepted", closed.facts["counted"] - closed.facts["late"])
-        self._add("updates_late", closed.facts["late"])
-        self._add("updates_without", len(closed.facts["without"]))
-        counted = {(client, base) for client, base in closed.facts["updates"]}
+        self._set("privacy_epsilon", closed.privacy.epsilon if closed.privacy else None)
+        self._add("updates_accepted", closed.counted - closed.late)
+        self._add("updates_late", closed.late)
+        self._add("updates_without", len(closed.without))
+        counted = set(closed.updates)
         self.admitted = {u: base for u, base in self.admitted.items() if (u[0], base) not in counted}
-        self._set("waiting_updates", len(self.admitted))
-        for lag, count in closed.facts["lags"].items():
+        for lag, count in closed.lags.items():
             for _ in range(count):
-                self._observe("staleness_versions", int(lag))
-        self._observe("round_seconds", closed.facts["seconds"])
-        for name in ("quorum", "grace"):
-            if (waited := closed.facts.get(f"{name}_s")) is not None:
-                self._observe(f"{name}_wait_seconds", waited)
+                self._observe("staleness_versions", lag)
+        self._observe("round_seconds", closed.seconds)
+        self._observe("quorum_wait_seconds", closed.quorum_s)
+        self._observe("grace_wait_seconds", closed.grace_s)
 
-    def _evaluated(self, event: Event) -> None:
-        if event.event == "unevaluated":
-            self._add("evaluations_missing")
-        evaluation = self.evaluations.add(event)
-        self._set("clients", len(self.evaluations.clients))
-        if evaluation is None:
-            return
-        self.evaluations.forget_before(evaluation.version)
+    def _evaluated(self, evaluation: Evaluation) -> None:
+        self.totals.evaluations.forget_before(evaluation.version)
         self._set("evaluated_version", evaluation.version)
         if evaluation.clients:
             self._set("accuracy_mean_ratio", fmean(evaluation.clients.values()))
@@ -241,17 +234,18 @@ class Metrics:
         self._scores(evaluation.version)
 
     def _scores(self, version: int) -> None:
-        classes = self.evaluations.class_scores(version)
+        evaluations = self.totals.evaluations
+        classes = evaluations.class_scores(version)
         for name in ("class_score_ratio", "confusion_images"):
             self.gauges[name].clear()  # or values of earlier versions would stay where this one has none
-        self._set("accuracy_validation_ratio", self.evaluations.validation(version))
-        for score, value in self.evaluations.scores(version).retrieval or ():
+        self._set("accuracy_validation_ratio", evaluations.validation(version))
+        for score, value in evaluations.scores(version).retrieval or ():
             self._set("score_ratio", value, score)
         for score, value in macro(classes).model_dump().items():
             self._set("score_ratio", value, score)
             for one in classes if len(classes) <= NAMED_CLASSES else ():
                 self._set("class_score_ratio", getattr(one, score), one.name, score)
-        cells = [cell for cell in self.evaluations.confusion(version) if max(cell[:2]) < len(classes)]
+        cells = [cell for cell in evaluations.confusion(version) if max(cell[:2]) < len(classes)]
         for true, predicted, images in sorted(cells, key=lambda cell: -cell[2])[:CELLS]:
             self._set("confusion_images", images, classes[true].name, classes[predicted].name)
 
@@ -280,8 +274,9 @@ class Metrics:
         if value is not None:
             self.gauges[name].labels(self.run, *labels).set(value)
 
-    def _observe(self, name: str, value: float) -> None:
-        self.histograms[name].labels(self.run).observe(value)
+    def _observe(self, name: str, value: float | None) -> None:
+        if value is not None:
+            self.histograms[name].labels(self.run).observe(value)
 
     def _known_value(self, label: str, value: str) -> str:
         """The value of a label, or `other` if the label has VALUES others already."""

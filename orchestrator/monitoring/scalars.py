@@ -3,8 +3,10 @@
 from collections.abc import Iterator
 from statistics import fmean
 
-from quorate.schemas.evaluations import Evaluation, Evaluations
+from quorate.schemas.evaluations import Evaluation
+from quorate.schemas.events import AcceptedEvent, ClosedEvent
 from quorate.schemas.run_records import Event
+from quorate.schemas.totals import Totals
 
 Scalar = tuple[str, int, float]
 """Tag, version, value."""
@@ -17,52 +19,48 @@ class Scalars:
     """Converts events to scalars, in the order of the events."""
 
     def __init__(self) -> None:
-        self.evaluations = Evaluations()
-        self.bytes_up = self.bytes_down = 0
+        self.totals = Totals()
         self.losses: list[float] = []
 
     def add(self, event: Event) -> list[Scalar]:
         """The scalars of the next event: accuracies 0 to 1, seconds, bytes since the start, numbers of updates."""
-        facts, version = event.facts, event.version
-        match event.event:
-            case "accepted" | "late" | "rejected":
-                self.bytes_up += int(facts.get("bytes", 0))
-                self.losses += [facts["metrics"]["loss"]] if "loss" in facts.get("metrics", {}) else []
-            case "asked":
-                self.bytes_down += int(facts.get("bytes", 0))
-            case "closed":
-                return [(tag, version, float(value)) for tag, value in self._closed(event)]
-            case "described" | "joined" | "evaluated" | "unevaluated":
-                if evaluation := self.evaluations.add(event):
-                    self.evaluations.forget_before(evaluation.version)
-                    return [*_evaluated(evaluation), *self._scores(evaluation.version)]
+        match facts := self.totals.add(event):
+            case AcceptedEvent(metrics={"loss": loss}):
+                self.losses.append(loss)
+            case ClosedEvent():
+                return _known(self._closed(facts, event.at), event.version)
+        if evaluation := self.totals.evaluation:
+            self.totals.evaluations.forget_before(evaluation.version)
+            return [*_evaluated(evaluation), *self._scores(evaluation.version)]
         return []
 
-    def _closed(self, event: Event) -> Iterator[tuple[str, float]]:
-        facts = event.facts
-        yield "updates/counted", facts["counted"]
-        yield "updates/late", facts["late"]
-        yield "updates/without", len(facts["without"])
-        yield "updates/staleness", sum(int(lag) * n for lag, n in facts["lags"].items()) / max(1, int(facts["counted"]))
-        yield "seconds/round", facts["seconds"]
-        for name in ("quorum", "grace"):
-            if (waited := facts.get(f"{name}_s")) is not None:
-                yield f"seconds/{name}", waited
-        yield "seconds/run", event.at
-        yield "bytes/up", self.bytes_up
-        yield "bytes/down", self.bytes_down
+    def _closed(self, facts: ClosedEvent, at: float) -> dict[str, float | None]:
         losses, self.losses = self.losses, []
-        if losses:
-            yield "loss/train", sum(loss / len(losses) for loss in losses)
-        if "privacy" in facts:
-            yield from ((f"privacy/{name}", facts["privacy"][name]) for name in ("epsilon", "clip"))
+        return {
+            "updates/counted": facts.counted,
+            "updates/late": facts.late,
+            "updates/without": len(facts.without),
+            "updates/staleness": sum(lag * n for lag, n in facts.lags.items()) / max(1, facts.counted),
+            "seconds/round": facts.seconds,
+            "seconds/quorum": facts.quorum_s,
+            "seconds/grace": facts.grace_s,
+            "seconds/run": at,
+            "bytes/up": self.totals.bytes_up,
+            "bytes/down": self.totals.bytes_down,
+            "loss/train": sum(loss / len(losses) for loss in losses) if losses else None,
+            "privacy/epsilon": facts.privacy.epsilon if facts.privacy else None,
+            "privacy/clip": facts.privacy.clip if facts.privacy else None,
+        }
 
     def _scores(self, version: int) -> list[Scalar]:
-        means = self.evaluations.scores(version)
+        means = self.totals.evaluations.scores(version)
         scores = {f"classes/{name}": value for name, value in means if name != "retrieval"}
         scores |= {f"retrieval/{name}": value for name, value in means.retrieval or ()}
-        scores["accuracy/validation"] = self.evaluations.validation(version)
-        return [(tag, version, value) for tag, value in scores.items() if value is not None]
+        return _known(scores | {"accuracy/validation": self.totals.evaluations.validation(version)}, version)
+
+
+def _known(values: dict[str, float | None], version: int) -> list[Scalar]:
+    return [(tag, version, float(value)) for tag, value in values.items() if value is not None]
 
 
 def _evaluated(evaluation: Evaluation) -> Iterator[Scalar]:

@@ -10,14 +10,13 @@ from typing import Any
 
 from pydantic import ValidationError
 
-from quorate.orchestrator.reports import summary
 from quorate.orchestrator.reports.confidence_intervals import mean_interval
 from quorate.schemas.base import canonical
 from quorate.schemas.comparison import ComparedRun, Comparison, Difference, Estimate, SeedGroup
 from quorate.schemas.errors import ConfigError
-from quorate.schemas.evaluations import Evaluations
 from quorate.schemas.experiment import Experiment, Rounds
 from quorate.schemas.run_records import Event
+from quorate.schemas.totals import Totals
 
 MEASURES = ("mean", "gain", "worst", "held_out")
 
@@ -74,37 +73,35 @@ def round_mode(spec: Rounds) -> str:
 
 
 def _read(name: str, events: Sequence[Event]) -> _Run:
-    first = {e.event: e for e in reversed(events)}
-    if "started" not in first:
+    totals = Totals(events)
+    if not totals.counts["started"]:
         raise ConfigError(f"run {name} has no version 0 yet", hint="quorate runs shows its status")
-    facts = first["started"].facts
     try:
-        experiment = Experiment.from_stored(facts["experiment"])
+        experiment = Experiment.from_stored(totals.started.experiment)
     except ValidationError:
         raise ConfigError(f"run {name} was made by another version of quorate and cannot be compared") from None
     closes = [e for e in events if e.event == "closed"]
-    version = max((e.version for e in closes), default=0)
-    accuracy = Evaluations(events).report(version)
+    accuracy = totals.evaluations.report(totals.version)
     before, after = accuracy.change()
     held_out = [h.final for h in accuracy.held_out.values() if h.final is not None]
     line = ComparedRun(
         run=name,
         group="",
         seed=experiment.seed,
-        status=first["finished"].facts["status"] if "finished" in first else "unfinished",
-        version=version,
+        status=totals.finished.status if totals.finished else "unfinished",
+        version=totals.version,
         zero_shot=before,
         mean=accuracy.mean,
         gain=None if before is None or after is None else after - before,
         worst=accuracy.worst,
         held_out=fmean(held_out) if held_out else None,
-        bytes_up=summary.total(events, summary.UP, "bytes"),
-        bytes_down=summary.total(events, summary.DOWN, "bytes"),
+        bytes_up=totals.bytes_up,
+        bytes_down=totals.bytes_down,
         seconds=closes[-1].at - events[0].at if closes else 0.0,
-        virtual=facts["virtual"],
+        virtual=totals.started.virtual,
     )
     settings = _numbers(experiment.model_dump(mode="json", exclude={"name", "seed"}))
-    return _Run(line, experiment, {**settings, "code_version": facts["code_version"]})
+    return _Run(line, experiment, {**settings, "code_version": totals.started.code_version})
 
 
 def _numbers(value: Any) -> Any:

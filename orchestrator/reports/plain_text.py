@@ -13,7 +13,7 @@ from quorate.schemas.benefit import Benefit, Gain
 from quorate.schemas.class_scores import Scores, ranking_scores, weakest_first
 from quorate.schemas.messages import ALL
 from quorate.schemas.objective import ACCURACY
-from quorate.schemas.report import Report
+from quorate.schemas.report import Accuracies, Report
 from quorate.schemas.run_records import LedgerEntry
 from quorate.schemas.timeline import RunTimeline, TimelineRound
 
@@ -38,7 +38,7 @@ def print_timeline(timeline: RunTimeline, console: Console) -> None:
     """Print all rounds of a run, and its report if it has ended."""
     width = console.width - len(INDENT)
     lines = [f"run {timeline.run}" + (f": {timeline.method}, {timeline.clients} clients" if timeline.clients else "")]
-    lines.append(run_status(timeline))
+    lines += filter(None, [timeline.protection, run_status(timeline)])
     if timeline.rounds or timeline.open:
         lines.append(_columns(COLUMNS))
     for round_ in timeline.rounds:
@@ -78,6 +78,16 @@ def print_round(round_: TimelineRound, console: Console, *, status: str = "") ->
     print_lines(console, "\n".join(lines))
 
 
+def print_summary(report: Report, console: Console) -> None:
+    """Print what a run ends with: one table of the owners, what its figures mean, and how the run ended."""
+    if report.benefit or report.accuracy.mean is not None:
+        console.print()
+        console.print(_benefit_table(report.benefit) if report.benefit else _accuracy_table(report.accuracy))
+        console.print()
+    for line in (*_meaning(report), *_best_and_budget(report), _ending(report)):
+        print_lines(console, line, wrap=True)
+
+
 def print_report(report: Report, console: Console) -> None:
     """Print the tables of clients and the figures of the whole run."""
     if report.benefit:
@@ -85,45 +95,59 @@ def print_report(report: Report, console: Console) -> None:
         console.print()
     if report.accuracy.final:
         console.print(_client_table(report))
-    if unpaired := report.accuracy.unpaired():
-        print_lines(console, f"left out of mean and worst: {counted(unpaired, 'client')} with only one accuracy")
-    if report.accuracy.held_out:
-        print_lines(console, "* held out: nobody trains on it")
-    if report.objective in ACCURACY:
-        ranking = ", ".join(f"{name} {percent(value)}" for name, value in ranking_scores(report.scores).items())
-        print_lines(console, f"{ACCURACY[report.objective]}\n{ranking}".strip(), wrap=True)
-    if report.classes:
-        print_lines(console, _class_lines(report), wrap=True)
-    virtual = f" ({report.virtual_seconds:.1f} s of virtual time)" if report.virtual_seconds else ""
-    reason = f"\nreason: {plain(report.reason)}" if report.reason else ""
-    print_lines(
-        console,
-        f"{report.status}: version {report.version} in {report.seconds:.1f} s{virtual}{reason}\n"
-        f"up {size(report.bytes_up)}, down {size(report.bytes_down)}, wasted {percent(report.wasted_share)} of the "
-        f"asked updates, mean staleness {report.mean_staleness:.2f} versions, {counted(report.encodes, 'image')} "
-        "encoded",
-        wrap=True,
-    )
-    for line in notes(report):
-        print_lines(console, plain(line), wrap=True)
-    if set(report.trained_on) - {"cpu"}:
-        print_lines(console, f"trained on {', '.join(f'{plain(d)} ({n})' for d, n in report.trained_on.items())}")
+    for line in _figures(report):
+        print_lines(console, line, wrap=True)
     if report.adapter_sha256:
         print_lines(console, f"adapter sha256 {report.adapter_sha256}")
 
 
-def notes(report: Report) -> Iterator[str]:
-    """Lines on the best version, queries, the privacy budget and warnings, where there is something to say."""
+def _figures(report: Report) -> Iterator[str]:
+    if unpaired := report.accuracy.unpaired():
+        yield f"left out of mean and worst: {counted(unpaired, 'client')} with only one accuracy"
+    if report.accuracy.held_out:
+        yield "* held out: nobody trains on it"
+    yield from _meaning(report)
+    if report.classes:
+        yield _class_lines(report)
+    yield _ending(report)
+    yield (
+        f"up {size(report.bytes_up)}, down {size(report.bytes_down)}, wasted {percent(report.wasted_share)} of the "
+        f"asked updates, mean staleness {report.mean_staleness:.2f} versions, {counted(report.encodes, 'image')} "
+        "encoded"
+    )
+    yield from map(plain, notes(report))
+    if set(report.trained_on) - {"cpu"}:
+        yield f"trained on {', '.join(f'{plain(d)} ({n})' for d, n in report.trained_on.items())}"
+
+
+def _meaning(report: Report) -> Iterator[str]:
+    if report.objective in ACCURACY:
+        ranking = ", ".join(f"{name} {percent(value)}" for name, value in ranking_scores(report.scores).items())
+        yield f"{ACCURACY[report.objective]}\n{ranking}".strip()
+
+
+def _ending(report: Report) -> str:
+    virtual = f" ({report.virtual_seconds:.1f} s of virtual time)" if report.virtual_seconds else ""
+    reason = f"\nreason: {plain(report.reason)}" if report.reason else ""
+    return f"{report.status}: version {report.version} in {report.seconds:.1f} s{virtual}{reason}"
+
+
+def _best_and_budget(report: Report) -> Iterator[str]:
     if (best := report.best) and best.version != report.version:
         yield f"best by validation: version {best.version}, with a mean of {percent(best.mean)} (best.safetensors)"
-    if chosen := [(c.name, c.threshold) for c in sorted(report.classes, key=lambda c: c.images) if c.threshold]:
-        for name, at in chosen[:WEAKEST]:
-            scores = f"recall {percent(at.recall)}, precision {percent(at.precision)}"
-            yield f"{name} above its threshold of {share(at.probability)}: {scores}"
-    if report.queries:
-        yield f"queries of the black box: {report.queries:,}"
     if report.privacy:
         yield f"privacy: {report.privacy}, noise multiplier {report.privacy.noise_multiplier:.3g}, per client"
+
+
+def notes(report: Report) -> Iterator[str]:
+    """Lines on the best version, the privacy budget, queries and warnings, where there is something to say."""
+    yield from _best_and_budget(report)
+    chosen = [(c.name, c.threshold) for c in sorted(report.classes, key=lambda c: c.images) if c.threshold]
+    for name, at in chosen[:WEAKEST]:
+        scores = f"recall {percent(at.recall)}, precision {percent(at.precision)}"
+        yield f"{name} above its threshold of {share(at.probability)}: {scores}"
+    if report.queries:
+        yield f"queries of the black box: {report.queries:,}"
     yield from (f"warning: {warning}" for warning in report.warnings[:MOST_WARNINGS])
     if len(report.warnings) > MOST_WARNINGS:
         yield f"report.json has all {len(report.warnings)} warnings"
@@ -150,11 +174,8 @@ def closing_lines(report: Report) -> str:
     if report.status != "finished":
         return ""
     accuracy = report.accuracy
-    pairs = {
-        "mean": accuracy.change(),
-        "worst client": accuracy.change(min),
-        **{f"held out {name}": (held.zero_shot, held.final) for name, held in accuracy.held_out.items()},
-    }
+    pairs = {} if report.benefit else {"mean": accuracy.change(), "worst client": accuracy.change(min)}
+    pairs |= {f"held out {name}": (held.zero_shot, held.final) for name, held in accuracy.held_out.items()}
     changes = [
         f"{who} {percent(before, unit='')} to {percent(after)}"
         for who, (before, after) in pairs.items()
@@ -277,6 +298,19 @@ def _client_table(report: Report) -> Table:
     return table(head, rows, title=f"run {report.run}: accuracy in %, updates, share of the weight in %")
 
 
+def _accuracy_table(accuracy: Accuracies) -> Table:
+    """The clients with the lowest accuracy, and the mean of all."""
+    lowest_first = sorted(accuracy.final, key=lambda name: accuracy.final[name] or 0.0)
+    rows = [(name, *_percents(accuracy.zero_shot[name], accuracy.final[name])) for name in lowest_first]
+    return _owner_table(["zero-shot", "final"], rows, ("all", *_percents(*accuracy.change())), "accuracy in %")
+
+
+def _owner_table(head: list[str], rows: list[tuple[str, ...]], last: tuple[str, ...], title: str) -> Table:
+    """The first rows in the order of their names, and a last one below a line."""
+    more = [(f"{len(rows) - MOST_OWNERS:,} more",)] if len(rows) > MOST_OWNERS else []
+    return table(["owner", *head], [*sorted(rows[:MOST_OWNERS]), *more, (), last], title=title)
+
+
 def _benefit_table(benefit: Benefit) -> Table:
     """The owners that gain least, and the mean of all."""
     columns = ["zero_shot", "alone", "joint"] + ([] if benefit.mean.personal is None else ["personal"])
@@ -284,13 +318,10 @@ def _benefit_table(benefit: Benefit) -> Table:
     def row(name: str, gain: Gain) -> tuple[str, ...]:
         return name, *_percents(*(getattr(gain, column) for column in columns)), points(gain)
 
-    shown = sorted(benefit.clients, key=lambda name: benefit.clients[name].gain)[:MOST_OWNERS]
-    rows = [row(name, benefit.clients[name]) for name in sorted(shown)]
-    if more := len(benefit.clients) - len(shown):
-        rows.append((f"{more:,} more",))
-    head = ["owner", *(column.replace("_", "-") for column in columns), "gain over alone"]
+    rows = [row(name, gain) for name, gain in sorted(benefit.clients.items(), key=lambda item: item[1].gain)]
+    head = [*(column.replace("_", "-") for column in columns), "gain over alone"]
     title = f"{'balanced ' if benefit.balanced else ''}accuracy in %, 95 % intervals"
-    return table(head, [*rows, (), row("all", benefit.mean)], title=title)
+    return _owner_table(head, rows, row("all", benefit.mean), title)
 
 
 def _percents(*values: float | None) -> Iterator[str]:

@@ -1,15 +1,17 @@
 """What the events of a run add up to: bytes, staleness, the ledger of updates, the report."""
 
 from collections import Counter, defaultdict
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Collection, Iterable
 from typing import Any
 
-from quorate.orchestrator.formatting import counted
+from quorate.schemas import events as kinds
 from quorate.schemas.errors import RunFailed
 from quorate.schemas.evaluations import Evaluations
+from quorate.schemas.events import AcceptedEvent, AnsweredEvent, AskedEvent, ClosedEvent, Update, of_type
 from quorate.schemas.privacy import PrivacySpent
 from quorate.schemas.report import Best, Report
 from quorate.schemas.run_records import Event, LedgerEntry
+from quorate.schemas.totals import Totals
 
 UP, DOWN = ("accepted", "late", "rejected"), ("asked",)
 """Events that carry the bytes of an update, and of a model."""
@@ -22,37 +24,27 @@ def total(events: Iterable[Event], names: Collection[str], fact: str) -> int:
 
 def lags(events: Iterable[Event]) -> Counter[int]:
     """How many counted updates lagged by how many versions."""
-    counts: Counter[int] = Counter()
-    for e in events:
-        if e.event == "closed":
-            counts.update({int(lag): n for lag, n in e.facts["lags"].items()})
-    return counts
+    return Totals(events).lags
 
 
 def wasted_share(events: Collection[Event]) -> float:
     """The share of the asked updates that were never counted or were replaced by a newer one."""
-    asked = sum(e.event == "asked" for e in events)
-    used = sum(e.facts["counted"] - len(e.facts.get("replaced", [])) for e in events if e.event == "closed")
-    return (asked - used) / asked if asked else 0.0
+    return Totals(events).wasted_share
 
 
 def last_events(events: Iterable[Event]) -> dict[tuple[str, str], Event]:
     """The last event of each update by (task, client). An update that was given up as lost may still come late."""
     last: dict[tuple[str, str], Event] = {}
-    for e in events:
-        if e.event in ("asked", "accepted", "late", "rejected", "lost"):
-            key = e.facts["task"], str(e.client)
-            if e.event == "asked" or key in last:  # ignores updates that nobody asked for
-                last[key] = e
+    for event, facts in of_type(events, Update):
+        key = facts.task, str(event.client)
+        if isinstance(facts, AskedEvent) or key in last:  # ignores updates that nobody asked for
+            last[key] = event
     return last
 
 
-def ledger(events: Collection[Event]) -> dict[str, LedgerEntry]:
-    """For each client, what became of the updates it was asked for."""
-    weights: dict[str, float] = defaultdict(float)
-    for e in events:
-        for client, weight in e.facts["weights"].items() if e.event == "closed" else ():
-            weights[client] += weight
+def ledger(events: Collection[Event], totals: Totals | None = None) -> dict[str, LedgerEntry]:
+    """For each client, what became of the updates it was asked for. totals: of these events, if they are at hand."""
+    weights = (totals or Totals(events)).weights
     counts: dict[str, Counter[str]] = defaultdict(Counter)
     for (_, client), last in last_events(events).items():
         counts[client].update({"asked", last.event})
@@ -61,25 +53,18 @@ def ledger(events: Collection[Event]) -> dict[str, LedgerEntry]:
 
 def trained_on(events: Collection[Event]) -> Counter[str]:
     """How many admitted updates each device has trained, as far as it is recorded."""
-    devices = {e.facts["task"]: str(e.facts["device"]) for e in events if e.event == "answered" and "device" in e.facts}
-    tasks = (e.facts["task"] for e in events if e.event in ("accepted", "late"))
-    return Counter(devices[task] for task in tasks if task in devices)
+    devices = {facts.task: facts.device for _, facts in of_type(events, AnsweredEvent) if facts.device is not None}
+    return Counter(devices[facts.task] for _, facts in of_type(events, AcceptedEvent) if facts.task in devices)
 
 
 def adapters(events: Iterable[Event]) -> dict[str, str]:
     """The name of each client's adapter; empty if all clients train the same."""
-    return {
-        client: name
-        for e in events
-        if e.event in ("described", "joined")
-        for client, name in e.facts.get("adapters", {}).items()
-    }
+    return Totals(events).adapters
 
 
 def privacy(events: Iterable[Event]) -> dict[int, PrivacySpent]:
     """The spent privacy budget by version; empty without differential privacy."""
-    closed = (e for e in events if e.event == "closed" and "privacy" in e.facts)
-    return {e.version: PrivacySpent.model_validate(e.facts["privacy"]) for e in closed}
+    return {event.version: facts.privacy for event, facts in of_type(events, ClosedEvent) if facts.privacy}
 
 
 def scores_at(evaluations: Evaluations, version: int) -> dict[str, Any]:
@@ -94,54 +79,60 @@ def scores_at(evaluations: Evaluations, version: int) -> dict[str, Any]:
     }
 
 
-def _best(finished: Event, evaluations: Evaluations) -> Best | None:
-    best = finished.facts.get("best")
-    if not best:
-        return None
+def _best(best: dict[str, Any], evaluations: Evaluations) -> Best:
     if evaluations.score != "accuracy":
         best = best | {"score": evaluations.score, "validation": evaluations.validation_score(best["version"]) or 0.0}
     return Best(**best, mean=evaluations.report(best["version"]).mean)
 
 
-def _warnings(events: Iterable[Event], evaluations: Evaluations, version: int) -> Iterator[str]:
-    yield from (e.facts["reason"] for e in events if e.event == "warned")
-    if overdue := len(evaluations.reported(version, "alone_overdue")):
-        yield f"{counted(overdue, 'owner')} had no time to fit a model alone or a personal one: raise rounds.deadline_s"
+def _warnings(events: Iterable[Event]) -> list[str]:
+    """What the run has warned of, why it paused, and which sites were refused for good."""
+    warnings, refused = [], {}
+    for facts in map(kinds.facts_of, events):
+        match facts:
+            case kinds.WarnedEvent():
+                warnings.append(facts.reason)
+            case kinds.PausedEvent() if (warning := f"the run paused: {facts.reason}") not in warnings:
+                warnings.append(warning)
+            case kinds.RefusedEvent():
+                refused[facts.site] = f"{facts.site} did not take part: {facts.reason}"
+            case kinds.JoinedEvent():
+                refused.pop(facts.site, None)
+            case kinds.InvitedEvent():
+                refused = {site: why for site, why in refused.items() if site not in facts.sites}
+    return [*warnings, *refused.values()]
 
 
 def build_report(run: str, events: list[Event], adapter_sha256: str | None) -> Report:
     """The report of a run. Raises RunFailed if the run has not ended."""
-    first = {e.event: e for e in reversed(events)}
-    started, described, finished = first.get("started"), first.get("described"), first.get("finished")
-    if started is None or finished is None:
+    totals = Totals(events)
+    started, finished, lagged = totals.started, totals.finished, totals.lags
+    if not totals.counts["started"] or finished is None:
         raise RunFailed(f"run {run} has not ended", hint=f"quorate run --resume {run}")
-    lagged, evaluations = lags(events), Evaluations(events)
     return Report(
         run=run,
-        status=finished.facts["status"],
-        reason=finished.facts["reason"],
-        objective=started.facts["experiment"].get("objective", "single_label"),
-        **scores_at(evaluations, finished.version),
+        status=finished.status,
+        reason=finished.reason,
+        objective=started.experiment.get("objective", "single_label"),
+        **scores_at(totals.evaluations, totals.version),
         seconds=max(0.0, events[-1].wall - events[0].wall),
-        virtual_seconds=finished.at - started.at if started.facts["virtual"] else None,
-        best=_best(finished, evaluations),
-        privacy=privacy(events).get(finished.version),
-        warnings=tuple(_warnings(events, evaluations, finished.version)),
-        bytes_up=total(events, UP, "bytes"),
-        bytes_down=total(events, DOWN, "bytes"),
-        wasted_share=wasted_share(events),
+        virtual_seconds=events[-1].at - totals.started_at if started.virtual else None,
+        best=_best(finished.best, totals.evaluations) if finished.best else None,
+        privacy=privacy(events).get(totals.version),
+        warnings=(*_warnings(events), *totals.final_warnings()),
+        bytes_up=totals.bytes_up,
+        bytes_down=totals.bytes_down,
+        wasted_share=totals.wasted_share,
         mean_staleness=sum(lag * n for lag, n in lagged.items()) / lagged.total() if lagged else 0.0,
-        ledger=ledger(events),
-        closed_without={
-            e.version: tuple(e.facts["without"]) for e in events if e.event == "closed" and e.facts["without"]
-        },
-        encodes=total(events, ("answered",), "encodes"),
-        queries=total(events, ("queried",), "queries"),
+        ledger=ledger(events, totals),
+        closed_without={e.version: facts.without for e, facts in of_type(events, ClosedEvent) if facts.without},
+        encodes=totals.encodes,
+        queries=totals.queries,
         adapter_sha256=adapter_sha256,
-        adapters=adapters(events),
+        adapters=totals.adapters,
         trained_on=dict(trained_on(events)),
-        skipped=described.facts.get("skipped", {}) if described else {},
-        seed=started.facts["seed"],
-        code_version=started.facts["code_version"],
-        backbone_fingerprint=described.facts["fingerprint"] if described else "",
+        skipped=totals.described.skipped,
+        seed=started.seed,
+        code_version=started.code_version,
+        backbone_fingerprint=totals.described.fingerprint,
     )

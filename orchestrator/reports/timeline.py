@@ -13,9 +13,11 @@ from typing import Any
 from pydantic import ValidationError
 
 from quorate.infra.stream import Entry
+from quorate.schemas import events as kinds
 from quorate.schemas.decisions import Asked, Decision, Expired, Resent, Retried, read_entry
+from quorate.schemas.errors import ConfigError
 from quorate.schemas.evaluations import Evaluations, mean
-from quorate.schemas.messages import ALL, Manifest, TaskFailure
+from quorate.schemas.messages import Manifest, TaskFailure
 from quorate.schemas.run_records import Commit, Event, OpenTask
 from quorate.schemas.timeline import LateUpdate, MissingUpdate, Resending, TimelineRound
 
@@ -45,7 +47,7 @@ class TimelineBuilder:
     def add(self, event: Event) -> None:
         """Take in the next event. Events with unexpected facts are skipped: `quorate audit` reports them."""
         self.last = event
-        with contextlib.suppress(KeyError, TypeError, ValueError, AttributeError):
+        with contextlib.suppress(ConfigError, KeyError, TypeError, ValueError, AttributeError):
             self._add(event)
 
     def rounds(self) -> tuple[TimelineRound, ...]:
@@ -79,37 +81,43 @@ class TimelineBuilder:
         )  # fmt: skip
 
     def _add(self, event: Event) -> None:
-        match event.event:
-            case "started" | "extended":
+        match facts := kinds.facts_of(event):
+            case kinds.StartedEvent():
                 self.started = self.started or event
-                self.versions = event.facts.get("versions")
-            case "described" | "joined" | "evaluated":
+            case kinds.ExtendedEvent():
+                self.versions = facts.versions
+            case kinds.Owners() | kinds.EvaluatedEvent():
                 self.evaluations.add(event)
-            case "asked" | "accepted":
-                self._append("asked" if event.event == "asked" else "counted", event.client)
-                self._measure(event.facts.get("metrics", {}))
-            case "late":
-                self.lags[str(event.client), event.facts["base"]] = event.facts["lag"]
-            case "rejected" | "lost":
-                self._append(event.event, _gone(event))
-            case "resent":
-                self._append("resent", Resending(**event.facts))
-            case "retried":
-                self.open["retries"] = self.open.get("retries", 0) + 1
-            case "ignored":
-                self.ignored[event.facts["reason"].partition(":")[0]] += 1
-            case "loaded" if event.version > 0 or self.closed:
-                self.open["taken_up"] = self.open.get("taken_up", 0) + 1
-            case "closed":
-                self._close(event)
-            case "committed":
-                self.closed.get(event.version, {}).update(event.facts)
-            case "finished":
-                self._finish(event)
+            case kinds.ClosedEvent():
+                self._close(event, facts)
+            case kinds.CommittedEvent():
+                self.closed.get(event.version, {}).update(facts)
+            case kinds.FinishedEvent():
+                self._finish(event, facts.status)
+            case _:
+                self._add_to_round(event, facts)
 
-    def _measure(self, metrics: dict[str, float]) -> None:
-        for name in REPORTED & metrics.keys():
-            self._append(name, metrics[name])
+    def _add_to_round(self, event: Event, facts: kinds.Facts) -> None:
+        match facts:
+            case kinds.AskedEvent():
+                self._append("asked", event.client)
+            case kinds.LateEvent():
+                self.lags[str(event.client), facts.base] = facts.lag
+            case kinds.AcceptedEvent():
+                self._append("counted", event.client)
+                for name in REPORTED & facts.metrics.keys():
+                    self._append(name, facts.metrics[name])
+            case kinds.RejectedEvent(task=task, reason=reason) | kinds.LostEvent(task=task, reason=reason):
+                gone = MissingUpdate(client=str(event.client), task=task, reason=reason, detail=facts.detail)
+                self._append(event.event, gone)
+            case kinds.ResentEvent():
+                self._append("resent", Resending(task=facts.task, attempt=facts.attempt, reason=facts.reason))
+            case kinds.RetriedEvent():
+                self.open["retries"] = self.open.get("retries", 0) + 1
+            case kinds.IgnoredEvent():
+                self.ignored[facts.reason.partition(":")[0]] += 1
+            case kinds.LoadedEvent() if event.version > 0 or self.closed:
+                self.open["taken_up"] = self.open.get("taken_up", 0) + 1
 
     def _append(self, name: str, value: object) -> None:
         self.open.setdefault(name, []).append(value)
@@ -119,34 +127,24 @@ class TimelineBuilder:
         experiment = self.started.facts.get("experiment", {}) if self.started else {}
         return float(self.versions or experiment.get("rounds", {}).get("versions", inf))
 
-    def _finish(self, event: Event) -> None:
+    def _finish(self, event: Event, status: str) -> None:
         """Updates that were rejected or lost after the last version are shown in the round of that version."""
         self.finished = event
-        if self.closed and (event.facts["status"] == "finished" or event.version >= self._last_version()):
+        if self.closed and (status == "finished" or event.version >= self._last_version()):
             facts = self.closed[max(self.closed)]
             for name in ("rejected", "lost"):
                 facts[name] = [*facts.get(name, []), *self.open.get(name, [])]
             self.open = {}
 
-    def _close(self, event: Event) -> None:
-        facts = event.facts
-        updates = [(client, self.lags.pop((client, base), 0)) for client, base in facts["updates"]]
+    def _close(self, event: Event, facts: kinds.ClosedEvent) -> None:
+        updates = [(client, self.lags.pop((client, base), 0)) for client, base in facts.updates]
         self.closed[event.version] = {
             **self.open, "version": event.version, "at": event.at - (self.started.at if self.started else 0.0),
-            "wall": event.wall, "seconds": facts["seconds"], "quorum_s": facts.get("quorum_s"),
-            "grace_s": facts.get("grace_s"), "group": facts.get("group", ALL),
-            "counted": [client for client, lag in updates if not lag],
+            **facts.model_dump(include={"seconds", "quorum_s", "grace_s", "group", "without"}), "wall": event.wall,
+            "counted": [client for client, lag in updates if not lag], "ignored": dict(self.ignored),
             "late": [LateUpdate(client=client, lag=lag) for client, lag in updates if lag],
-            "without": list(facts["without"]), "ignored": dict(self.ignored),
         }  # fmt: skip
         self.open, self.ignored = {}, Counter()
-
-
-def _gone(event: Event) -> MissingUpdate:
-    detail = str(event.facts.get("detail", ""))
-    return MissingUpdate(
-        client=str(event.client), task=event.facts["task"], reason=event.facts["reason"], detail=detail
-    )
 
 
 @dataclass

@@ -101,7 +101,7 @@ def test_without_a_command_there_is_help(quorate: Quorate) -> None:
     [
         (["rum"], ["rum"]),
         (["run"], ["experiment file", "--resume"]),
-        (["run", "a.yaml", "--resume", "b"], ["experiment file"]),
+        (["run", "a.yaml", "--resume", "b", "--name", "c"], ["--resume names the run"]),
         (["run", "--bogus"], ["--bogus", "(see quorate run --help)"]),
         (["data", "plot"], ["(see quorate data plot --help)"]),
         (["run", "--seeds", "0..4", "--resume", "b"], ["--seeds"]),
@@ -329,8 +329,14 @@ def test_predict_classifies_what_can_be_read_and_names_what_cannot(quorate: Quor
 def test_a_run_tells_its_progress_on_stderr_and_its_result_on_stdout(quorate: Quorate, file: Path) -> None:
     said = quorate("run", str(file), "--name", "a" * 64)
     assert said.code == 0
-    assert "v1 " in said.err and "counted" in said.err and "\x1b" not in said.err + said.out
-    assert "adapter sha256" in said.out and f"runs/{'a' * 64}/" in said.out
+    assert "v1   of 1  updates: 0 late" in said.err and "counted" not in said.err and "\x1b" not in said.err + said.out
+    assert said.out.count("accuracy in %") == 1 and "sha256" not in said.out and f"runs/{'a' * 64}/" in said.out
+    assert "joining " in said.out and "\nnext: quorate predict" in said.out
+
+
+def test_a_verbose_run_tells_every_version_and_all_figures(quorate: Quorate, file: Path) -> None:
+    said = quorate("run", str(file), "--verbose")
+    assert "adapter sha256" in said.out and "runs/toy/ holds adapter.safetensors" in said.out
 
 
 def test_the_demo_is_a_run_that_needs_no_file(quorate: Quorate, file: Path) -> None:

@@ -162,6 +162,12 @@ def test_where_no_time_passes_nothing_is_drawn_over_time() -> None:
     assert {a["id"] for tag, a in Read(text).tags if tag == "h2"} == SECTIONS
 
 
+def test_the_top_of_the_page_says_that_updates_were_masked() -> None:
+    masked = event("started", 10.0, 0, experiment={"secure_aggregation": {"max_value": 8.0}})
+    assert "Updates are masked" in page.render(told([masked])).partition("</header>")[0]
+    assert "masked" not in page.render(told(EVENTS[:1]))
+
+
 def test_every_section_is_there_and_the_numbers_that_matter() -> None:
     text = page.render(told(EVENTS))
     read = Read(text)

@@ -11,7 +11,7 @@ from rich.table import Table
 from quorate.orchestrator.formatting import percent, size, stdout
 from quorate.orchestrator.monitoring import progress_display
 from quorate.orchestrator.monitoring.progress_display import ProgressDisplay
-from quorate.orchestrator.reports.plain_text import print_report
+from quorate.orchestrator.reports.plain_text import print_report, print_summary
 from quorate.orchestrator.reports.timeline import TimelineBuilder
 from quorate.schemas.report import Accuracies, HeldOut, Report
 from quorate.schemas.run_records import Event, LedgerEntry
@@ -53,8 +53,8 @@ RUN = [
 ]
 
 
-def _watch(console: Console, events: list[Event], versions: int = 4) -> ProgressDisplay:
-    with ProgressDisplay(experiment(), "demo", console, versions) as shown:
+def _watch(console: Console, events: list[Event], versions: int = 4, *, verbose: bool = True) -> ProgressDisplay:
+    with ProgressDisplay(experiment(), "demo", console, versions, verbose=verbose) as shown:
         for event in events:
             shown.watch(event)
         return shown
@@ -66,19 +66,20 @@ def test_names_in_the_simulation_that_nobody_bears_get_a_line() -> None:
     assert "simulate.presence names unknown clients: cem, dan\n" in _text(console)
 
 
-def test_where_there_is_no_terminal_each_version_is_a_plain_line() -> None:
+def test_in_a_verbose_log_each_version_and_each_problem_is_a_plain_line() -> None:
     console = _console(terminal=False)
     _watch(console, RUN)
     lines = _text(console).splitlines()
     assert "\x1b" not in _text(console)
-    assert lines[0].startswith("run demo: fedclip on tests.support.toys:ToyBackbone, seed 0; ")
-    assert lines[0].endswith("asking elsewhere (for at most 600 s) what data they have")
-    assert lines[1] == "2 clients with 15 images, 2 classes; held out: sketch"  # 6+2+2 and 3+1+1
-    assert lines[2] == "v0   accuracy mean 40.0 %, worst 30.0 %"
-    assert lines[3] == "v1   rejected bob: not finite (w)"
-    assert lines[4].startswith("v1   retried") and "1 updates at the deadline, asking again" in lines[4]
-    assert lines[5] == "v1     6 counted (1 late)  t=4.5 s  without bob"
-    assert len(lines) == 6
+    assert lines == [
+        "run demo: fedclip on tests.support.toys:ToyBackbone, seed 0",
+        "asking elsewhere what data they have, for at most 600 s",
+        "2 clients with 15 images, 2 classes; held out: sketch",  # 6+2+2 and 3+1+1
+        "v0   accuracy mean 40.0 %, worst 30.0 %",
+        "v1   rejected bob: not finite (w)",
+        "v1   1 update at the deadline, asking again",
+        "v1     6 counted (1 late)  t=4.5 s  without bob",
+    ]
 
 
 def test_of_several_groups_the_one_that_closed_is_named() -> None:
@@ -123,7 +124,7 @@ def test_on_a_terminal_a_panel_shows_versions_quorum_and_accuracy() -> None:
             console.print(shown.render())
     text = panel.get()
     assert "run demo" in text and "0/4" in text and "1/6" in text  # toy: quorum 6
-    assert "late 0   rejected 1   lost 0" in text
+    assert "updates: 0 late, 1 rejected, 0 lost" in text
     assert "accuracy v0: mean 40.0 %, worst 30.0 %" in text
     assert all(cell_len(line) <= 80 for line in text.splitlines())
 
@@ -155,24 +156,101 @@ def _lost(who: str, reason: str = "deadline", version: int = 3) -> Event:
     return _event("lost", 1.0, version, who, task=f"v3-{who}", reason=reason)
 
 
-def test_of_many_that_are_lost_alike_the_first_are_named_and_the_rest_are_counted() -> None:
-    lines = _lines(*(_lost(f"c{i}") for i in range(300)), _lost("d", "too stale"))
-    assert lines == [
-        *(f"v4   lost c{i}: deadline" for i in range(3)),
-        "v4   lost 297 more: deadline",
-        "v4   lost d: too stale",
+def _short(*events: Event, terminal: bool = False, versions: int = 4) -> list[str]:
+    console = _console(terminal=terminal)
+    _watch(console, list(events), versions, verbose=False)
+    return _text(console).splitlines()
+
+
+def _long_run() -> list[Event]:
+    """Forty versions, each of which loses an update."""
+    events = [_event("asked", 0.0, 0, "ann", task="t")]
+    for version in range(1, 41):
+        events += [_lost("ann", version=version - 1), _event("closed", version, version, counted=1)]
+    return [*events, _event("finished", 40.0, 40, status="finished")]
+
+
+def test_a_log_has_a_line_for_each_tenth_of_the_run_which_counts_the_lost_updates() -> None:
+    assert _short(*_long_run(), versions=40) == [
+        f"v{n:<3} of 40  updates: 0 late, 0 rejected, {n} lost  t={n}.0 s" for n in range(4, 41, 4)
     ]
 
 
-def test_the_number_of_the_rest_comes_before_what_follows_and_at_the_end_at_the_latest() -> None:
-    four = [_lost(f"c{i}") for i in range(4)]
-    closed = _event("closed", 2.0, 4, counted=1, late=0, without=[])
-    assert [line.split()[1] for line in _lines(*four, closed)] == ["lost"] * 4 + ["1"]
-    assert _lines(*four)[-1] == "v4   lost 1 more: deadline"
+def test_on_a_terminal_only_the_last_count_stays() -> None:
+    lines = [line for line in _short(*_long_run(), terminal=True, versions=40) if " of 40" in line]
+    assert len(lines) == 1 and "v40  of 40  updates: 0 late, 0 rejected, 40 lost" in lines[0]
+
+
+def test_a_slow_run_gets_a_line_for_each_version(monkeypatch: pytest.MonkeyPatch) -> None:
+    console = _console(terminal=False)
+    shown = ProgressDisplay(experiment(), "demo", console, 1000)
+    for version in (1, 2):
+        monkeypatch.setattr(progress_display.time, "monotonic", lambda now=shown.silent_since + 61: now)
+        shown.watch(_event("closed", 0.0, version))
+    assert [line.split()[0] for line in _text(console).splitlines()] == ["v1", "v2"]
+
+
+def test_a_reason_that_is_no_routine_is_told_once_and_only_the_first_few_are() -> None:
+    same = [_lost(f"c{i}", "out of memory") for i in range(300)]
+    others = [_lost(f"d{i}", f"cannot read {i}.png") for i in range(300)]
+    assert _short(_lost("a"), _lost("b", "too stale"), *same, *others) == [
+        "v4   lost c0: out of memory",
+        "v4   lost d0: cannot read 0.png",
+        "v4   lost d1: cannot read 1.png",
+    ]
+
+
+def test_every_warning_is_told_once() -> None:
+    warned = [_event("warned", 1.0, 0, reason=f"number {n}") for n in (0, 1, 2, 3, 4, 0)]
+    overdue = _event("evaluated", 2.0, 1, "ann", accuracy=0.5, alone_overdue=1)
+    *first, last = _short(RUN[1], *warned, overdue, _event("finished", 3.0, 1, status="finished"))[1:]
+    assert first == [f"warning: number {n}" for n in range(5)]
+    assert last.startswith("warning: 1 owner had no time to fit a model alone")
+
+
+def test_what_happens_to_sites_is_told_without_verbose() -> None:
+    refused = _event("refused", 1.0, 2, site="east", reason="its policy forbids it")
+    assert _short(
+        RUN[1],
+        _event("postponed", 1.0, 1, site="south", task="t", reason="not approved"),
+        _event("paused", 1.0, 1, sites=["south"], reason="waiting for south (not approved)"),
+        _event("resumed", 1.0, 1, seconds=8 * 3600),
+        refused,
+        _lost("east", "its policy forbids it"),
+        refused,
+        _event("invited", 1.0, 2, sites=["west"]),
+        _event("joined", 1.0, 2, site="west", clients={"west": {}}, held_out=[]),
+    )[1:] == [
+        "v1   south is not ready: not approved",
+        "v2   paused: waiting for south (not approved)",
+        "v1   going on after a pause of 8 h",
+        "v2   east does not take part: its policy forbids it",
+        "v2   asking west to join",
+        "v2   west joined: west",
+    ]
+
+
+def test_a_paused_run_names_no_deadline() -> None:
+    shown = ProgressDisplay(experiment(), "demo", _console(terminal=True), 4)
+    shown.watch(_event("waiting", 5.0, 0, who=["south (no answer)"], left_s=600_000, paused=True))
+    assert _drawn(shown).splitlines()[-1] == "paused: waiting for south (no answer)"
+
+
+@pytest.mark.parametrize(
+    ("masked", "private", "said"),
+    [
+        (True, False, "updates are masked: the orchestrator sees only their sums"),
+        (True, True, "updates are masked, and the model is private (epsilon 8, delta 1e-05)"),
+        (False, True, "the model is private (epsilon 8, delta 1e-05), but updates are not masked"),
+    ],
+)
+def test_the_second_line_says_how_updates_are_protected(masked: bool, private: bool, said: str) -> None:
+    asked = experiment(secure_aggregation=masked, privacy={"epsilon": 8} if private else None)
+    assert _short(_event("started", 0.0, 0, experiment=asked.model_dump(mode="json")))[1] == said
 
 
 def test_an_outage_is_two_lines_however_often_the_loop_tries() -> None:
-    away, back = _event("away", 1.0, 3, reason="S3 does not answer"), _event("loaded", 1.0, 3, open={}, accepted=0)
+    away, back = _event("away", 1.0, 3, reason="S3 does not answer"), _event("loaded", 1.0, 3, open={}, accepted=[])
     assert _lines(back, away, away, away, back) == [
         "v3   resuming from this version",
         "v3   waiting for a store: S3 does not answer",
@@ -184,7 +262,7 @@ def test_an_outage_is_told_also_to_who_wants_to_read_the_result_alone() -> None:
     console = _console(terminal=True)
     console.quiet = True
     lost = [_lost(f"c{i}") for i in range(9)]
-    away, back = _event("away", 1.0, 3, reason="S3 does not answer"), _event("loaded", 1.0, 3, open={}, accepted=0)
+    away, back = _event("away", 1.0, 3, reason="S3 does not answer"), _event("loaded", 1.0, 3, open={}, accepted=[])
     _watch(console, [*RUN, *lost, back, away, away, back, *lost])
     assert _text(console).splitlines() == [
         "v3   waiting for a store: S3 does not answer",
@@ -202,7 +280,7 @@ def test_what_went_wrong_is_told_of_the_version_in_which_the_report_tells_it(
     events = [lost[0], _event("closed", 2.0, 1, **closed), asked, lost[1], _event("finished", 3.0, 1, status=status)]
     console = _console(terminal=False)
     _watch(console, events, versions=versions)
-    said = [line.split()[:3] for line in _text(console).splitlines() if "closed" not in line and "counted" not in line]
+    said = [line.split()[:3] for line in _text(console).splitlines() if line.endswith(": deadline")]
     assert said == [["v1", "lost", "ann:"], ["v1", "unevaluated", "bob:"], [f"v{number}", "lost", "bob:"]]
     timeline = TimelineBuilder(events)
     rounds = [*timeline.rounds(), *filter(None, [timeline.failed_round()])]
@@ -210,14 +288,14 @@ def test_what_went_wrong_is_told_of_the_version_in_which_the_report_tells_it(
 
 
 def test_a_new_run_goes_on_from_nowhere() -> None:
-    assert _lines(_event("loaded", 1.0, 0, open={}, accepted=0)) == []
+    assert _lines(_event("loaded", 1.0, 0, open={}, accepted=[])) == []
 
 
 def test_whoever_takes_a_run_up_knows_how_long_it_has_been_running_and_who_trains() -> None:
     closed = _event("closed", 65.0, 8, counted=6, late=0, without=[])
     scores = [_event("evaluated", 66.0, 8, who, accuracy=a) for who, a in (("ann", 0.5), ("bob", 0.25))]
-    lines = _lines(*RUN[:2], _event("loaded", 5.0, 7, open={}, accepted=0), closed, *scores)
-    assert lines[2:] == [
+    lines = _lines(*RUN[:2], _event("loaded", 5.0, 7, open={}, accepted=[]), closed, *scores)
+    assert lines[3:] == [
         "v7   resuming from this version",
         "v8     6 counted (0 late)  t=60.0 s",
         "v8   accuracy mean 37.5 %, worst 25.0 %",
@@ -280,6 +358,16 @@ def test_the_table_holds_accuracies_ledger_and_share_of_the_weight() -> None:
     assert rows["mean"][1:] == rows["worst"][1:] == ["50.0", "81.2"]  # of the one client that has both scores
     assert "left out of mean and worst: 1 client with" in _shown(_report())
     assert rows["sketch"] == ["sketch", "*", "25.0", "37.5"]
+
+
+def test_without_a_comparison_the_summary_has_the_twenty_weakest_clients() -> None:
+    final = {f"c{n:02}": n / 100 for n in range(50)}
+    accuracy = Accuracies(zero_shot=dict.fromkeys(final, 0.1), final=final, mean=0.245, worst=0.0)
+    console = _console(terminal=False)
+    print_summary(_report(accuracy=accuracy, warnings=("told before",)), console)
+    rows = [line.split() for line in _text(console).splitlines() if line.strip(" ─")]
+    assert [row[0] for row in rows[2:]] == [*sorted(final)[:20], "30", "all", "finished:"]
+    assert rows[-2] == ["all", "10.0", "24.5"]
 
 
 def test_the_numbers_under_the_table_have_units() -> None:
@@ -382,7 +470,7 @@ def test_a_warning_of_version_0_is_a_line_and_the_first_line_names_the_clip() ->
         shown.watch(_event("warned", 5.0, 0, reason="CLIP cannot know what '1' means"))
     lines = _text(console).splitlines()
     assert lines[0].startswith("run demo: fedclip on open_clip ViT-B-32, seed 0")
-    assert lines[1] == "warning: CLIP cannot know what '1' means"
+    assert lines[-1] == "warning: CLIP cannot know what '1' means"
 
 
 def _waiting(left_s: float, *who: str, more: int = 0) -> Event:
@@ -395,7 +483,7 @@ def test_for_whom_a_run_waits_is_in_the_panel_with_a_clock_that_moves(monkeypatc
     shown = ProgressDisplay(experiment(), "demo", _console(terminal=True), 4)
     shown.watch(_event("started", 5.0, 0, virtual=False))
     shown.watch(_waiting(480.0, "site archive"))
-    assert "waiting for site archive, at most 480 s more" in _panel(shown) and "t=0.0 s" in _panel(shown)
+    assert "waiting for site archive, at most 480 s more" in _panel(shown)
     now += 2
     assert "waiting for site archive, at most 478 s more" in _panel(shown) and "t=2.0 s" in _panel(shown)
     now += 2
@@ -447,5 +535,5 @@ def test_the_sites_that_are_asked_are_named_at_once() -> None:
         shown.watch(_event("started", 5.0, 0, virtual=False))
         shown.watch(_event("described", 9.0, 0, **{**DESCRIBED, "missing": ["archive"]}))
     lines = _text(console).splitlines()
-    assert lines[0].endswith("asking clinic, archive (for at most 480 s) what data they have")
+    assert lines[1] == "asking clinic, archive what data they have, for at most 480 s"
     assert "starting without archive: no answer yet, can join later" in lines

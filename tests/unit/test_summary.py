@@ -154,6 +154,17 @@ def test_a_client_that_was_not_asked_does_not_enter_the_ledger() -> None:
     assert _report(*foreign).ledger == _report().ledger
 
 
+def test_the_warnings_name_pauses_and_the_sites_that_stayed_out() -> None:
+    paused = make_event("paused", 40.0, 2, sites=["south"], reason="waiting for south")
+    refused = [make_event("refused", 40.0, 2, site=site, reason="no") for site in ("east", "west")]
+    withheld = make_event("evaluated", 50.0, 2, "ann", accuracy=0.8, per_class_withheld=1)
+    assert _report(paused, paused, *refused, make_event("invited", 41.0, 2, sites=["west"]), withheld).warnings == (
+        "the run paused: waiting for south",
+        "east did not take part: no",
+        "the scores per class leave out 1 owner, whose site's policy does not let them leave",
+    )
+
+
 def test_each_version_lists_whom_it_closed_without() -> None:
     assert _report().closed_without == {1: ("bob",)}
 

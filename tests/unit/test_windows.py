@@ -43,7 +43,7 @@ def test_a_run_its_report_and_its_use_work_without_the_modules_of_unix(tmp_path:
         [sys.executable, "-c", WITHOUT_UNIX], cwd=tmp_path, capture_output=True, encoding="utf-8", check=False
     )
     assert ran.returncode == 0, ran.stderr
-    assert "runs/mine/ holds adapter.safetensors" in ran.stdout
+    assert "runs/mine/ holds the result" in ran.stdout
     assert "Traceback" not in ran.stderr
 
 

@@ -11,11 +11,13 @@ from quorate.orchestrator.reports import summary
 from quorate.orchestrator.reports.confidence_intervals import wilson
 from quorate.schemas.class_scores import Cell, ClassScores, Scores
 from quorate.schemas.evaluations import Evaluation, Evaluations
+from quorate.schemas.events import AskedEvent, ClosedEvent, Problem, facts_of, of_type
 from quorate.schemas.messages import ALL
 from quorate.schemas.privacy import PrivacySpent
 from quorate.schemas.report import Accuracies
 from quorate.schemas.run_records import Event, LedgerEntry
 from quorate.schemas.timeline import RunTimeline, TimelineRound
+from quorate.schemas.totals import Totals
 
 OUTCOMES = ("counted", "late", "rejected", "lost", "without")
 """What can become of a client in a round, as TimelineRound calls it. If several are true, the first one is shown."""
@@ -98,8 +100,8 @@ class PageData:
 
 def page_data(timeline: RunTimeline, events: Sequence[Event]) -> PageData:
     """The figures of a run from its events. The timeline must be of the same run."""
-    first = {e.event: e.facts for e in reversed(events)}
-    evaluations = Evaluations(events)
+    totals, bytes_up, bytes_down = _traffic(events)
+    evaluations = totals.evaluations
     versions = [evaluations.at(version) for version in sorted(evaluations.accuracies)]
     latest = max((v.version for v in versions if v.clients), default=None)
     accuracy, times = evaluations.report(latest or 0), _times(events)
@@ -108,18 +110,17 @@ def page_data(timeline: RunTimeline, events: Sequence[Event]) -> PageData:
         names = sorted({name for v in versions for name in group(v)})
         return {name: _curve([(v.version, group(v).get(name)) for v in versions], times) for name in names}
 
-    bytes_up, bytes_down = _traffic(events)
     return PageData(
         timeline=timeline,
-        started=first.get("started", {}),
-        described=first.get("described", {}),
+        started=dict(totals.started),
+        described=dict(totals.described),
         accuracy=accuracy,
         evaluated=latest,
         classes=evaluations.class_scores(latest or 0),
         confusion=evaluations.confusion(latest or 0),
         scores=evaluations.scores(latest or 0),
         zero_shot_scores=evaluations.zero_shot_scores(latest or 0),
-        clients=tuple(_clients(events, evaluations, accuracy)),
+        clients=tuple(_clients(events, totals, accuracy)),
         curves=curves(lambda v: v.clients),
         domains=curves(lambda v: v.domains),
         held_out=curves(lambda v: v.held_out),
@@ -128,10 +129,10 @@ def page_data(timeline: RunTimeline, events: Sequence[Event]) -> PageData:
         loss=_curve([(r.version, r.loss) for r in timeline.rounds], times),
         validation=_curve(_validation(evaluations, timeline), times),
         privacy=summary.privacy(events),
-        lags=summary.lags(events),
+        lags=totals.lags,
         bytes_up=bytes_up,
         bytes_down=bytes_down,
-        wasted_share=summary.wasted_share(events),
+        wasted_share=totals.wasted_share,
         causes=tuple(_causes(events)),
         seconds=events[-1].at - events[0].at if events else 0.0,
     )
@@ -165,19 +166,18 @@ def _times(events: Sequence[Event]) -> dict[int, float]:
     return {0: first_asked - started, **{e.version: e.at - started for e in events if e.event == "closed"}}
 
 
-def _clients(events: Sequence[Event], evaluations: Evaluations, accuracy: Accuracies) -> Iterator[Client]:
-    ledger = summary.ledger(events)
+def _clients(events: Sequence[Event], totals: Totals, accuracy: Accuracies) -> Iterator[Client]:
+    ledger, evaluations = summary.ledger(events, totals), totals.evaluations
     images = {client: split.get("train", 0) for client, split in evaluations.clients.items()}
     all_images, all_weight = sum(images.values()), sum(s.weight for s in ledger.values())
-    groups = {e.client: e.facts.get("group", ALL) for e in events if e.event == "asked"}
-    adapters = summary.adapters(events)
-    without = Counter(c for e in events if e.event == "closed" for c in e.facts["without"])
+    groups = {event.client: facts.group for event, facts in of_type(events, AskedEvent)}
+    without = Counter(client for _, facts in of_type(events, ClosedEvent) for client in facts.without)
     for name in sorted(evaluations.clients):
         share = ledger.get(name, LedgerEntry())
         yield Client(
             name=name,
             domain=", ".join(evaluations.domains.get(name, ())),
-            group=adapters.get(name) or (groups.get(name, "") if set(groups.values()) != {ALL} else ""),
+            group=totals.adapters.get(name) or (groups.get(name, "") if set(groups.values()) != {ALL} else ""),
             images=images[name],
             data=images[name] / all_images if all_images else None,
             weight=share.weight / all_weight if all_weight else None,
@@ -193,20 +193,23 @@ def _interval(accuracy: float | None, images: float | None) -> tuple[float, floa
     return wilson(round(accuracy * images), round(images)) if accuracy is not None and images else None
 
 
-def _traffic(events: Sequence[Event]) -> tuple[tuple[int, ...], tuple[int, ...]]:
-    """Bytes up and down per round, and at the end those after the last round, if there are any."""
-    closes = [i for i, e in enumerate(events) if e.event == "closed"]
-    rounds = [events[start:end] for start, end in pairwise((0, *closes, len(events)))]
-    up, down = ([summary.total(r, names, "bytes") for r in rounds] for names in (summary.UP, summary.DOWN))
-    count = len(rounds) if up[-1] or down[-1] else len(closes)
-    return tuple(up[:count]), tuple(down[:count])
+def _traffic(events: Sequence[Event]) -> tuple[Totals, tuple[int, ...], tuple[int, ...]]:
+    """The totals, and bytes up and down per round. At the end come those after the last round, if there are any."""
+    totals, sums = Totals(), [(0, 0)]
+    for event in events:
+        if isinstance(totals.add(event), ClosedEvent):
+            sums.append((totals.bytes_up, totals.bytes_down))
+    if sums[-1] != (totals.bytes_up, totals.bytes_down):
+        sums.append((totals.bytes_up, totals.bytes_down))
+    up, down = (tuple(after - before for before, after in pairwise(way)) for way in zip(*sums, strict=True))
+    return totals, up, down
 
 
 def _causes(events: Iterable[Event]) -> Iterator[Cause]:
     """The most frequent first. Their sum is that of the ledger."""
     by_reason: dict[tuple[str, str], list[str]] = {}
     for (_, client), last in summary.last_events(events).items():
-        if last.event in ("rejected", "lost"):
-            by_reason.setdefault((last.event, last.facts["reason"]), []).append(client)
+        if isinstance(facts := facts_of(last), Problem):
+            by_reason.setdefault((last.event, facts.reason), []).append(client)
     for (kind, reason), clients in sorted(by_reason.items(), key=lambda item: (-len(item[1]), item[0])):
         yield Cause(kind, reason, len(clients), tuple(dict.fromkeys(clients)))

@@ -21,6 +21,7 @@ from quorate.orchestrator.reports.html.pictures import Picture
 from quorate.orchestrator.reports.plain_text import round_notes
 from quorate.orchestrator.reports.verdict import points, verdicts
 from quorate.schemas.class_scores import ranking_scores, weakest_first
+from quorate.schemas.events import StartedEvent
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.objective import ACCURACY
 
@@ -56,6 +57,7 @@ def render(data: PageData, pictures: Sequence[Picture] = ()) -> str:
         pictures=pictures,
         timeline=data.timeline,
         experiment=experiment,
+        protection=StartedEvent(experiment=experiment).protection,
         resolved=_yaml(experiment),
         charts={name: Markup(svg) for name, svg in charts(data).items()},  # safe: matplotlib escapes names
         clients=sorted(data.clients, key=lambda c: (-abs((c.weight or 0) - (c.data or 0)), c.name))[:ROWS],

@@ -1,0 +1,282 @@
+"""The facts of the journal's events. `AskedEvent` has those of the event `asked`, and so on.
+
+Facts have defaults, because earlier releases wrote fewer of them. Unknown facts and events are passed over.
+"""
+
+import re
+from collections.abc import Iterable, Iterator
+from typing import Any, Literal, TypeVar
+
+from pydantic import ValidationError
+
+from quorate.schemas.base import Frozen
+from quorate.schemas.errors import ConfigError
+from quorate.schemas.messages import ALL
+from quorate.schemas.privacy import PrivacySpent
+from quorate.schemas.run_records import Event
+
+
+class Facts(Frozen, extra="ignore"):
+    """What an event says besides its time, version and client."""
+
+
+class Problem(Facts):
+    """Something went wrong. task, site: which one, if the event is about one."""
+
+    reason: str = ""
+    detail: str = ""
+    task: str = ""
+    site: str = ""
+
+
+class Owners(Facts):
+    """Who takes part. clients: the numbers of images in each part. adapters: by client, unless all train the same."""
+
+    clients: dict[str, dict[str, int]] = {}
+    held_out: tuple[str, ...] = ()
+    domains: dict[str, tuple[str, ...]] = {}
+    adapters: dict[str, str] = {}
+
+
+class Update(Facts):
+    """A step in the life of an update. bytes: of the model that was sent, or of the update that has arrived."""
+
+    task: str = ""
+    base: int = 0
+    group: str = ALL
+    bytes: int = 0
+
+
+class StartedEvent(Facts):
+    """The run began. virtual: its clock is simulated."""
+
+    experiment: dict[str, Any] = {}
+    seed: int = 0
+    code_version: str = ""
+    virtual: bool = True
+
+    @property
+    def protection(self) -> str:
+        """A sentence on secure aggregation and differential privacy; empty if the run has neither."""
+        is_masked, privacy = self.experiment.get("secure_aggregation"), self.experiment.get("privacy")
+        if not privacy:
+            return "updates are masked: the orchestrator sees only their sums" if is_masked else ""
+        private = f"the model is private (epsilon {privacy['epsilon']:g}, delta {privacy['delta']:g})"
+        return f"updates are masked, and {private}" if is_masked else f"{private}, but updates are not masked"
+
+
+class DescribedEvent(Owners):
+    """The owners of version 0. skipped: unreadable files by site. unknown: names in `simulate`. missing: sites."""
+
+    classes: tuple[str, ...] | None = None
+    fingerprint: str = ""
+    skipped: dict[str, int] = {}
+    unknown: dict[str, tuple[str, ...]] = {}
+    missing: tuple[str, ...] = ()
+
+
+class JoinedEvent(Owners):
+    """A site joined after version 0."""
+
+    site: str = ""
+
+
+class ContinuedEvent(Facts):
+    """Version 0 is the result of this earlier run."""
+
+    run: str = ""
+    version: int = 0
+    sha256: str = ""
+
+
+class ExtendedEvent(Facts):
+    """A run goes on with more versions or sites. rounds: other keys of `rounds` that have grown."""
+
+    versions: int = 0
+    rounds: dict[str, Any] = {}
+
+
+class LoadedEvent(Facts):
+    """A loop loaded a commit. open: the task of each client in flight. accepted: (client, task, base) of updates."""
+
+    open: dict[str, str] = {}
+    accepted: tuple[tuple[str, str, int], ...] = ()
+
+
+class AskedEvent(Update):
+    """A client was asked to train."""
+
+
+class AcceptedEvent(Update):
+    """An update was admitted."""
+
+    weight: float = 0.0
+    lag: int = 0
+    metrics: dict[str, float] = {}
+
+
+class LateEvent(AcceptedEvent):
+    """An update was admitted after its round had closed."""
+
+
+class RejectedEvent(Update, Problem):
+    """An update arrived, but does not count."""
+
+
+class LostEvent(Update, Problem):
+    """An update was given up. It may still come late."""
+
+
+class AnsweredEvent(Facts):
+    """A worker answered a task. encodes: images that passed through the backbone."""
+
+    task: str = ""
+    kind: str = ""
+    attempt: int = 1
+    worker: str = ""
+    device: str | None = None
+    seconds: float = 0.0
+    encodes: int = 0
+
+
+class QueriedEvent(Facts):
+    """A task sent so many images to a black box."""
+
+    task: str = ""
+    queries: int = 0
+
+
+class ClosedEvent(Facts):
+    """A round closed. updates, replaced: (client, base). lags: numbers of updates. changed: groups with a new model."""
+
+    group: str = ALL
+    counted: int = 0
+    late: int = 0
+    updates: tuple[tuple[str, int], ...] = ()
+    replaced: tuple[tuple[str, int], ...] = ()
+    without: tuple[str, ...] = ()
+    weights: dict[str, float] = {}
+    lags: dict[int, int] = {}
+    changed: tuple[str, ...] = ()
+    seconds: float = 0.0
+    quorum_s: float | None = None
+    grace_s: float | None = None
+    privacy: PrivacySpent | None = None
+
+
+class RefinedEvent(Problem):
+    """A merge task ended. model: whether its model is used."""
+
+    group: str = ALL
+    model: bool = False
+
+
+class CommittedEvent(Facts):
+    """A version was stored, after so many real seconds of aggregating and of storing."""
+
+    fold_s: float = 0.0
+    commit_s: float = 0.0
+
+
+class EvaluatedEvent(Facts):
+    """An owner evaluated a version. `Evaluations` reads the facts, which are whatever its worker has measured."""
+
+
+class UnevaluatedEvent(Problem):
+    """An owner did not evaluate the version `base`."""
+
+    base: int = 0
+
+
+class RetriedEvent(Facts):
+    """A round asked for replacements, because it had accepted only so many updates."""
+
+    group: str = ALL
+    accepted: int = 0
+
+
+class ResentEvent(Problem):
+    """A task was sent again, as this attempt."""
+
+    attempt: int = 1
+
+
+class IgnoredEvent(Problem):
+    """A message answered no known task."""
+
+
+class RefusedEvent(Problem):
+    """A site cannot take part."""
+
+
+class PostponedEvent(Problem):
+    """A site cannot do a task yet, and is asked again."""
+
+
+class InvitedEvent(Facts):
+    """These sites were asked to join a run that has begun."""
+
+    sites: tuple[str, ...] = ()
+
+
+class PausedEvent(Problem):
+    """The run cannot reach its floor without these sites."""
+
+    sites: tuple[str, ...] = ()
+
+
+class ResumedEvent(Facts):
+    """A pause of so many seconds is over."""
+
+    seconds: float = 0.0
+
+
+class WarnedEvent(Problem):
+    """The user should know of something."""
+
+
+class AwayEvent(Problem):
+    """A store does not answer. The journal does not keep this event."""
+
+
+class WaitingEvent(Facts):
+    """The loop waits for `who` and `more` others, for `left_s` at most. The journal does not keep this event."""
+
+    who: tuple[str, ...] = ()
+    more: int = 0
+    left_s: float = 0.0
+    paused: bool = False
+
+
+class FinishedEvent(Facts):
+    """The run ended. best: its best version and that one's score. private: the ids of private states at sites."""
+
+    status: Literal["finished", "failed", "cancelled"]
+    reason: str = ""
+    best: dict[str, Any] = {}
+    private: dict[str, str] = {}
+    resumable: bool = False
+
+
+TYPES: dict[str, type[Facts]] = {
+    name.removesuffix("Event").lower(): kind for name, kind in globals().items() if re.fullmatch(r"\w+Event", name)
+}
+"""By the name of the event."""
+
+F = TypeVar("F", bound=Facts)
+
+
+def facts_of(event: Event) -> Facts:
+    """The facts of an event as their type. Raises ConfigError if they do not fit it."""
+    try:
+        return TYPES.get(event.event, Facts).model_validate(event.facts)
+    except ValidationError:
+        message = f"the journal has a damaged event `{event.event}` at version {event.version}"
+        raise ConfigError(message, hint="quorate audit checks the run") from None
+
+
+def of_type(events: Iterable[Event], kind: type[F]) -> Iterator[tuple[Event, F]]:
+    """The events of one type, each with its facts."""
+    for event in events:
+        if issubclass(TYPES.get(event.event, Facts), kind) and isinstance(facts := facts_of(event), kind):
+            yield event, facts

@@ -1,0 +1,74 @@
+"""What the engine writes into the journal fits the types of `schemas.events`."""
+
+import ast
+import tarfile
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from quorate.schemas.base import canonical
+from quorate.schemas.errors import ConfigError
+from quorate.schemas.events import TYPES, Facts, facts_of
+from quorate.schemas.run_records import Event
+from quorate.schemas.totals import Totals
+from tests.support.embedded import run
+from tests.support.small_runs import MODES, SYNC, small
+from tests.support.summary_events import make_event
+from tests.support.toys import paint
+
+ROOT = Path(__file__).parents[2]
+RUNS = {name: MODES[name] for name in ("k of n", "expiring", "refined", "groups")}
+RUNS["private"] = {"rounds": {**SYNC, "versions": 1}, "privacy": {"epsilon": 8}}
+
+
+def assert_fits(event: Event) -> None:
+    """Every fact is a field, and has exactly its type."""
+    kind = TYPES[event.event]
+    kind.model_validate_json(canonical(event.facts), strict=True)
+    assert event.event == "evaluated" or event.facts.keys() <= kind.model_fields.keys(), event
+
+
+def written() -> Iterator[tuple[str, set[str]]]:
+    """The name and the named facts of each `journal.record("name", ...)` in the source."""
+    for path in (ROOT / "orchestrator").rglob("*.py"):
+        for node in ast.walk(ast.parse(path.read_text(encoding="utf-8"))):
+            match node:
+                case ast.Call(func=ast.Attribute(attr="record"), args=[ast.Constant(value=str(name)), *_]):
+                    yield name, {keyword.arg for keyword in node.keywords if keyword.arg}
+
+
+def test_every_event_in_the_source_has_a_type() -> None:
+    found = list(written())
+    assert len(found) > 10
+    assert [(n, facts) for n, facts in found if n not in TYPES or not facts <= TYPES[n].model_fields.keys()] == []
+
+
+@pytest.mark.parametrize("name", RUNS)
+def test_the_events_of_a_run_fit_their_types(name: str, tmp_path: Path) -> None:
+    events = run(small(paint(tmp_path / "images"), **RUNS[name]), tmp_path).events
+    assert events[-1].facts["status"] == "finished"
+    for event in events:
+        assert_fits(event)
+
+
+@pytest.mark.parametrize("archive", sorted((ROOT / "tests/releases").glob("*.tar.xz")), ids=lambda path: path.name)
+def test_the_events_of_earlier_releases_fit_their_types(archive: Path) -> None:
+    with tarfile.open(archive) as files:
+        journals = [files.extractfile(member).read() for member in files if member.name.endswith("journal.jsonl")]
+    assert journals
+    for line in b"\n".join(journals).splitlines():
+        if line:
+            assert_fits(Event.model_validate_json(line))
+
+
+def test_events_and_facts_of_a_later_release_are_passed_over() -> None:
+    unknown = make_event("dreamt", 0.0, 0, bytes=5)
+    assert facts_of(unknown) == Facts()
+    totals = Totals([unknown, make_event("asked", 0.0, 0, "ann", bytes=7, colour="red")])
+    assert (totals.bytes_up, totals.bytes_down) == (0, 7)
+
+
+def test_a_damaged_event_is_named() -> None:
+    with pytest.raises(ConfigError, match="damaged event `asked` at version 3"):
+        Totals([make_event("asked", 0.0, 3, "ann", bytes="many")])
