@@ -65,9 +65,22 @@ class Adam(Sgd):
             return
         parameters, means, squares = (list(column) for column in zip(*rows, strict=True))
         steps = torch.full((), float(self.steps), device=parameters[0].device)  # without a copy to a GPU
-        update = torch._fused_adam_ if self.coupled else torch._fused_adamw_
-        update(
-            parameters, [p.grad for p in parameters], means, squares, [], [steps] * len(rows),
-            lr=self.lr, beta1=self.betas[0], beta2=self.betas[1], weight_decay=self.weight_decay, eps=self.eps,
-            amsgrad=False, maximize=False,
-        )  # fmt: skip
+        try:
+            (torch._fused_adam_ if self.coupled else torch._fused_adamw_)(
+                parameters, [p.grad for p in parameters], means, squares, [], [steps] * len(rows),
+                lr=self.lr, beta1=self.betas[0], beta2=self.betas[1], weight_decay=self.weight_decay, eps=self.eps,
+                amsgrad=False, maximize=False,
+            )  # fmt: skip
+        except (AttributeError, TypeError):  # the kernels are private, so a later torch may drop or change them
+            for p, mean, square in zip(parameters, means, squares, strict=True):
+                self._plain_step(p, p.grad, mean, square)
+
+    def _plain_step(self, p: torch.Tensor, grad: torch.Tensor, mean: torch.Tensor, square: torch.Tensor) -> None:
+        if self.coupled:
+            grad = grad + self.weight_decay * p
+        else:
+            p.mul_(1 - self.lr * self.weight_decay)
+        mean.lerp_(grad, 1 - self.betas[0])
+        square.lerp_(grad * grad, 1 - self.betas[1])
+        first, second = (1 - beta**self.steps for beta in self.betas)
+        p.addcdiv_(mean, (square / second).sqrt() + self.eps, value=-self.lr / first)

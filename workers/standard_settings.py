@@ -5,6 +5,7 @@ import os
 import threading
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
+from typing import Any
 
 import torch
 
@@ -77,11 +78,20 @@ def _change_process() -> ExitStack:
 def _unset_precision_switches(undo: ExitStack) -> None:
     """Leave the precision to torch's older flags, which raise an error while a switch contradicts them.
 
-    The public attributes do not reach every switch.
+    The public attributes do not reach every switch, so they serve only if torch has dropped its private functions.
     """
-    for switch in PRECISION_SWITCHES if hasattr(torch.backends, "fp32_precision") else ():
-        undo.callback(torch._C._set_fp32_precision_setter, *switch, torch._C._get_fp32_precision_getter(*switch))
-        torch._C._set_fp32_precision_setter(*switch, "none")
+    backends: Any = torch.backends
+    if not hasattr(backends, "fp32_precision"):
+        return
+    try:
+        for switch in PRECISION_SWITCHES:
+            undo.callback(torch._C._set_fp32_precision_setter, *switch, torch._C._get_fp32_precision_getter(*switch))
+            torch._C._set_fp32_precision_setter(*switch, "none")
+    except AttributeError:
+        gpu, cpu = backends.cudnn, backends.mkldnn
+        for part in (backends, gpu, backends.cuda.matmul, gpu.conv, gpu.rnn, cpu.matmul, cpu.conv, cpu.rnn):
+            undo.callback(setattr, part, "fp32_precision", part.fp32_precision)
+            part.fp32_precision = "none"
 
 
 def _cudnn_allows_tf32() -> bool:

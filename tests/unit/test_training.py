@@ -29,7 +29,15 @@ def _by_the_papers(w: float, gradient: Callable[[float, int], float], decay: flo
 
 @pytest.mark.parametrize("coupled", [True, False])
 @pytest.mark.parametrize("decay", [0.0, 0.2])
-def test_the_optimiser_takes_the_steps_of_the_papers(coupled: bool, decay: float) -> None:
+@pytest.mark.parametrize("kernels", ["there", "gone", "changed"])
+def test_the_optimiser_takes_the_steps_of_the_papers(
+    coupled: bool, decay: float, kernels: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    for name in ("_fused_adam_", "_fused_adamw_"):
+        if kernels == "gone":
+            monkeypatch.delattr(torch, name)
+        elif kernels == "changed":
+            monkeypatch.setattr(torch, name, lambda other_arguments: None)
     start = [-1.5, -0.2, 0.0, 0.7, 3.0]
     ours = nn.Parameter(torch.tensor(start, dtype=torch.float64))
     optimiser = Adam([ours], lr=0.01, betas=(0.9, 0.98), eps=1e-6, weight_decay=decay, coupled=coupled)

@@ -10,7 +10,6 @@ from typing import Any
 
 import torch
 from torch.nn import functional
-from torch.utils._pytree import tree_map_only
 
 
 class FactoredWeight(torch.Tensor):
@@ -41,15 +40,20 @@ class FactoredWeight(torch.Tensor):
         kwargs: Mapping[str, Any] | None = MappingProxyType({}),
     ) -> Any:  # fmt: skip
         """See torch.overrides."""
-        with torch._C.DisableTorchFunctionSubclass():
-            if func in _LAYERS and not kwargs and isinstance(args[1], cls):
-                return _LAYERS[func](*args)
-            if func in _FACTS:
-                return func(args[0].weight)
-            if func is functional.multi_head_attention_forward and _is_plain(*args, **(kwargs or {})):
-                return _attention(*args), None
-            args, kwargs = tree_map_only(cls, lambda factored: factored.whole, (tuple(args), dict(kwargs or {})))
-            return func(*args, **kwargs)
+        if func in _LAYERS and not kwargs and isinstance(args[1], cls):
+            return _LAYERS[func](*args)
+        if func in _FACTS:
+            return func(args[0].weight)
+        if func is functional.multi_head_attention_forward and _is_plain(*args, **(kwargs or {})):
+            return _attention(*args), None
+        return func(*map(_whole, args), **{name: _whole(value) for name, value in (kwargs or {}).items()})
+
+
+def _whole(value: Any) -> Any:
+    """An argument with whole matrices in the place of factored ones."""
+    if type(value) in (list, tuple):
+        return type(value)(map(_whole, value))
+    return value.whole if isinstance(value, FactoredWeight) else value
 
 
 def _linear(x: torch.Tensor, weight: FactoredWeight, bias: torch.Tensor | None = None) -> torch.Tensor:
