@@ -9,7 +9,7 @@ from quorate.schemas.run_records import Event
 
 INCOMPLETE = {
     "alone_overdue": "{} had no time to fit a model alone or a personal one: raise rounds.deadline_s",
-    "per_class_withheld": "the scores per class leave out {}, whose site's policy does not let them leave",
+    "per_class_withheld": "the scores per class leave out {}, whose site's policy withholds them",
 }
 """Warnings, by the fact with which an owner says that its evaluation lacks something."""
 

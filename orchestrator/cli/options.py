@@ -46,9 +46,7 @@ SEEDS = click.option(
 BEST = click.option("--best", is_flag=True, help="Use the best version by validation accuracy, not the last one.")
 GROUP = click.option("--group", metavar="NAME", help="The group whose model to use, if the run has one per group.")
 CLIENT = click.option("--client", metavar="NAME", help="The client whose model to use, if not all have the same.")
-SITE = click.option(
-    "--data", "site", type=FILE, metavar="SITE.YAML", help="With --client: the site that keeps its personal model."
-)
+SITE = click.option("--data", "site", type=FILE, metavar="SITE.YAML", help="At a site: its file.  [default: site.yaml]")
 WEIGHTS = click.option(
     "--weights", type=FILE, help="The weights of the backbone, if they are not where the run had them."
 )

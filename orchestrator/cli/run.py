@@ -69,8 +69,10 @@ def print_result(report: Report, folder: Path, *, as_json: bool, verbose: bool =
         click.echo(report.model_dump_json(indent=2))
         return
     console = formatting.stdout()
-    (plain_text.print_report if verbose else plain_text.print_summary)(report, console)
-    files = ", ".join(sorted(p.name for p in folder.iterdir())) if verbose else "the result"
-    formatting.print_lines(console, f"{folder}/ holds {files}")
+    if verbose:
+        plain_text.print_report(report, console)
+        formatting.print_lines(console, f"{folder}/ holds {', '.join(sorted(p.name for p in folder.iterdir()))}\n")
+    else:
+        plain_text.print_summary(report, folder, console)
     if closing := plain_text.closing_lines(report):
-        formatting.print_lines(console, f"\n{closing}", wrap=True)
+        formatting.print_lines(console, closing, wrap=True)

@@ -17,7 +17,7 @@ from quorate.orchestrator.status_line import LiveDisplay
 from quorate.schemas import events
 from quorate.schemas.evaluations import mean
 from quorate.schemas.experiment import Experiment
-from quorate.schemas.messages import ALL
+from quorate.schemas.messages import ALL, OVERDUE
 from quorate.schemas.run_records import Event
 from quorate.schemas.totals import Totals
 from quorate.workers.data.encoding_progress import EncodingRate, Step
@@ -223,7 +223,8 @@ class ProgressDisplay(LiveDisplay):
 
     def _problem(self, event: Event, facts: events.Problem) -> None:
         """Print what went wrong, if it is no routine and one of the first few reasons of its kind."""
-        is_routine = facts.reason in self.routine or isinstance(facts, events.ResentEvent)
+        reason = "deadline" if facts.reason.startswith(OVERDUE) else facts.reason
+        is_routine = reason in self.routine or isinstance(facts, events.ResentEvent)
         if self.verbose or (not is_routine and len(self.shown_reasons[event.event]) < SHOWN_REPEATS):
             version = (
                 f"v{event.version:<3}" if isinstance(facts, events.UnevaluatedEvent) else self._open_version(event)

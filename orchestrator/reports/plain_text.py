@@ -3,6 +3,7 @@
 import textwrap
 from collections.abc import Iterable, Iterator
 from datetime import datetime
+from pathlib import Path
 
 from rich.console import Console
 from rich.table import Table
@@ -78,13 +79,13 @@ def print_round(round_: TimelineRound, console: Console, *, status: str = "") ->
     print_lines(console, "\n".join(lines))
 
 
-def print_summary(report: Report, console: Console) -> None:
+def print_summary(report: Report, folder: Path, console: Console) -> None:
     """Print what a run ends with: one table of the owners, what its figures mean, and how the run ended."""
     if report.benefit or report.accuracy.mean is not None:
         console.print()
         console.print(_benefit_table(report.benefit) if report.benefit else _accuracy_table(report.accuracy))
         console.print()
-    for line in (*_meaning(report), *_best_and_budget(report), _ending(report)):
+    for line in (*_meaning(report), *_budget(report), _ending(report, f"; {folder}/ holds the result")):
         print_lines(console, line, wrap=True)
 
 
@@ -109,7 +110,7 @@ def _figures(report: Report) -> Iterator[str]:
     yield from _meaning(report)
     if report.classes:
         yield _class_lines(report)
-    yield _ending(report)
+    yield _ending(report, f" ({report.virtual_seconds:.1f} s of virtual time)" if report.virtual_seconds else "")
     yield (
         f"up {size(report.bytes_up)}, down {size(report.bytes_down)}, wasted {percent(report.wasted_share)} of the "
         f"asked updates, mean staleness {report.mean_staleness:.2f} versions, {counted(report.encodes, 'image')} "
@@ -126,28 +127,27 @@ def _meaning(report: Report) -> Iterator[str]:
         yield f"{ACCURACY[report.objective]}\n{ranking}".strip()
 
 
-def _ending(report: Report) -> str:
-    virtual = f" ({report.virtual_seconds:.1f} s of virtual time)" if report.virtual_seconds else ""
+def _ending(report: Report, more: str) -> str:
     reason = f"\nreason: {plain(report.reason)}" if report.reason else ""
-    return f"{report.status}: version {report.version} in {report.seconds:.1f} s{virtual}{reason}"
+    return f"{report.status}: version {report.version} in {report.seconds:.1f} s{more}{reason}"
 
 
-def _best_and_budget(report: Report) -> Iterator[str]:
-    if (best := report.best) and best.version != report.version:
-        yield f"best by validation: version {best.version}, with a mean of {percent(best.mean)} (best.safetensors)"
+def _budget(report: Report) -> Iterator[str]:
     if report.privacy:
         yield f"privacy: {report.privacy}, noise multiplier {report.privacy.noise_multiplier:.3g}, per client"
 
 
 def notes(report: Report) -> Iterator[str]:
-    """Lines on the best version, the privacy budget, queries and warnings, where there is something to say."""
-    yield from _best_and_budget(report)
+    """Lines on the best version, queries, the privacy budget and warnings, where there is something to say."""
+    if (best := report.best) and best.version != report.version:
+        yield f"best by validation: version {best.version}, with a mean of {percent(best.mean)} (best.safetensors)"
     chosen = [(c.name, c.threshold) for c in sorted(report.classes, key=lambda c: c.images) if c.threshold]
     for name, at in chosen[:WEAKEST]:
         scores = f"recall {percent(at.recall)}, precision {percent(at.precision)}"
         yield f"{name} above its threshold of {share(at.probability)}: {scores}"
     if report.queries:
         yield f"queries of the black box: {report.queries:,}"
+    yield from _budget(report)
     yield from (f"warning: {warning}" for warning in report.warnings[:MOST_WARNINGS])
     if len(report.warnings) > MOST_WARNINGS:
         yield f"report.json has all {len(report.warnings)} warnings"

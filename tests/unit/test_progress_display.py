@@ -1,6 +1,7 @@
 """What a person sees: plain lines where there is no terminal, a panel where there is one, tables that fit."""
 
 import io
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -13,6 +14,7 @@ from quorate.orchestrator.monitoring import progress_display
 from quorate.orchestrator.monitoring.progress_display import ProgressDisplay
 from quorate.orchestrator.reports.plain_text import print_report, print_summary
 from quorate.orchestrator.reports.timeline import TimelineBuilder
+from quorate.schemas.messages import overdue
 from quorate.schemas.report import Accuracies, HeldOut, Report
 from quorate.schemas.run_records import Event, LedgerEntry
 from quorate.workers.data.encoding_progress import REPORT_EVERY_S, Step
@@ -193,7 +195,7 @@ def test_a_slow_run_gets_a_line_for_each_version(monkeypatch: pytest.MonkeyPatch
 def test_a_reason_that_is_no_routine_is_told_once_and_only_the_first_few_are() -> None:
     same = [_lost(f"c{i}", "out of memory") for i in range(300)]
     others = [_lost(f"d{i}", f"cannot read {i}.png") for i in range(300)]
-    assert _short(_lost("a"), _lost("b", "too stale"), *same, *others) == [
+    assert _short(_lost("a", overdue(60, "rounds.deadline_s")), _lost("b", "too stale"), *same, *others) == [
         "v4   lost c0: out of memory",
         "v4   lost d0: cannot read 0.png",
         "v4   lost d1: cannot read 1.png",
@@ -202,8 +204,8 @@ def test_a_reason_that_is_no_routine_is_told_once_and_only_the_first_few_are() -
 
 def test_every_warning_is_told_once() -> None:
     warned = [_event("warned", 1.0, 0, reason=f"number {n}") for n in (0, 1, 2, 3, 4, 0)]
-    overdue = _event("evaluated", 2.0, 1, "ann", accuracy=0.5, alone_overdue=1)
-    *first, last = _short(RUN[1], *warned, overdue, _event("finished", 3.0, 1, status="finished"))[1:]
+    unfitted = _event("evaluated", 2.0, 1, "ann", accuracy=0.5, alone_overdue=1)
+    *first, last = _short(RUN[1], *warned, unfitted, _event("finished", 3.0, 1, status="finished"))[1:]
     assert first == [f"warning: number {n}" for n in range(5)]
     assert last.startswith("warning: 1 owner had no time to fit a model alone")
 
@@ -364,7 +366,7 @@ def test_without_a_comparison_the_summary_has_the_twenty_weakest_clients() -> No
     final = {f"c{n:02}": n / 100 for n in range(50)}
     accuracy = Accuracies(zero_shot=dict.fromkeys(final, 0.1), final=final, mean=0.245, worst=0.0)
     console = _console(terminal=False)
-    print_summary(_report(accuracy=accuracy, warnings=("told before",)), console)
+    print_summary(_report(accuracy=accuracy, warnings=("told before",)), Path("runs/demo"), console)
     rows = [line.split() for line in _text(console).splitlines() if line.strip(" ─")]
     assert [row[0] for row in rows[2:]] == [*sorted(final)[:20], "30", "all", "finished:"]
     assert rows[-2] == ["all", "10.0", "24.5"]

@@ -161,7 +161,7 @@ def test_the_warnings_name_pauses_and_the_sites_that_stayed_out() -> None:
     assert _report(paused, paused, *refused, make_event("invited", 41.0, 2, sites=["west"]), withheld).warnings == (
         "the run paused: waiting for south",
         "east did not take part: no",
-        "the scores per class leave out 1 owner, whose site's policy does not let them leave",
+        "the scores per class leave out 1 owner, whose site's policy withholds them",
     )
 
 
