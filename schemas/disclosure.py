@@ -7,6 +7,8 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Any
 
+from quorate.schemas.privacy import keeps_scores
+
 ExperimentJson = Mapping[str, Any]
 """An experiment as a journal of any release has it."""
 
@@ -71,6 +73,8 @@ DISCLOSURES = (
             "Baselines": "zero_shot alone joint personal variance",
             "metrics": "accuracy validation zero_shot examples tail tail_zero_shot tail_examples",
         },
+        when="unless `privacy.unit` is image or group, which also rules out the next two",
+        is_sent=lambda experiment: not keeps_scores(experiment),
     ),
     Disclosure(
         "confusion matrices, scores per class and histograms of the test images' scores; they show about how many "
@@ -84,13 +88,13 @@ DISCLOSURES = (
             "Baselines": "commonest",
         },
         when="with `evaluate.per_class`",
-        is_sent=lambda experiment: experiment.get("evaluate", {}).get("per_class", True),
+        is_sent=lambda e: e.get("evaluate", {}).get("per_class", True) and not keeps_scores(e),
     ),
     Disclosure(
         "confusion matrices and histograms of the validation images, which show the numbers per class too",
         {"ClientResult": "validation_predictions"},
         when="with `evaluate.thresholds`, or an `evaluate.score` other than accuracy",
-        is_sent=_counts_validation,
+        is_sent=lambda experiment: _counts_validation(experiment) and not keeps_scores(experiment),
     ),
     Disclosure(
         "a random id and the size of each private state, and whether it was lost",

@@ -16,6 +16,7 @@ from quorate.schemas.class_scores import (
     named_score,
     thresholds,
 )
+from quorate.schemas.privacy import keeps_scores
 from quorate.schemas.report import Accuracies, HeldOut
 from quorate.schemas.run_records import Event
 
@@ -46,6 +47,7 @@ class Evaluations:
     validations: accuracies on the validation images, by version and client.
     classes: their names. predictions, zero_shot_predictions: of each owner whose worker reports them.
     facts: all that was reported, by version and owner. spec: the keys of `evaluate` in the experiment.
+    keeps_scores: the run is on sites, and its privacy keeps all scores there.
     """
 
     def __init__(self, events: Iterable[Event] = ()) -> None:
@@ -64,6 +66,7 @@ class Evaluations:
         self.facts: dict[int, dict[str, Mapping[str, Any]]] = {}
         self.spec: Mapping[str, Any] = {}
         self.method = ""
+        self.keeps_scores = False
         self.last_complete = -1
         for event in events:
             self.add(event)
@@ -74,6 +77,7 @@ class Evaluations:
         if event.event == "started":
             experiment = facts.get("experiment", {})
             self.spec, self.method = experiment.get("evaluate", {}), experiment.get("method", {}).get("name", "")
+            self.keeps_scores = bool(experiment.get("sites")) and keeps_scores(experiment)
         if event.event in ("described", "joined"):
             self.clients |= facts["clients"]
             self.held_out |= set(facts["held_out"])

@@ -1,16 +1,23 @@
 """Differential privacy and secure aggregation (docs/privacy.md): their settings, messages and results."""
 
+from collections.abc import Mapping
 from math import ceil
-from typing import Annotated, Literal
+from typing import Annotated, Any, Literal, Self
 
-from pydantic import Field, NonNegativeInt, StringConstraints
+from pydantic import Field, NonNegativeInt, StringConstraints, model_validator
 
 from quorate.schemas.base import Frozen, Name
 
 Hex32 = Annotated[str, StringConstraints(pattern=r"^[0-9a-f]{64}$")]
 """32 bytes in hexadecimal digits."""
 
+Unit = Annotated[Literal["client", "image", "group"], Field(exclude_if=lambda unit: unit == "client")]
+"""What differential privacy hides."""
+
 MIN_CLIP, MAX_CLIP = 1e-9, 1e9
+UNIT_CLIP = 0.4
+"""The default clipping norm for the gradient of an image or a group."""
+MAX_PARTICIPATIONS = 100_000
 MAX_SUMMANDS = 1500
 """The most masked updates in one sum. Together with the noise they fit into 32 bits."""
 MAX_LENGTH = 2**28
@@ -30,22 +37,48 @@ class AdaptiveClip(Frozen):
 
 
 class Privacy(Frozen):
-    """Differential privacy for all training images of a client together.
+    """Differential privacy.
 
-    epsilon, delta: the budget of each client for the whole run.
+    epsilon, delta: the budget of each unit for the whole run.
+    unit: what is hidden: all training images of a `client`, one `image`, or one `group`, such as a patient. With the
+    last two, clients add the noise, `clip` (0.4) bounds a unit's gradient, and `participations` is `rounds.versions`.
     clip: the L2 norm to which a longer update is scaled down. participations: the most updates that count per client.
     noise_multiplier: the noise's standard deviation divided by `clip`; null is the least that allows `participations`.
-    noise_by: who adds the noise; `clients` add shares of it and need `secure_aggregation`.
+    noise_by: who adds the noise; `clients` add shares of it, and per client they need `secure_aggregation`.
     adaptive_clip: lets the norm change, starting from `clip`; null keeps it.
     """
 
     epsilon: float = Field(ge=0.01, le=10_000)
     delta: float = Field(default=1e-5, ge=1e-15, le=0.1)
+    unit: Unit = "client"
     clip: float = Field(default=0.1, ge=MIN_CLIP, le=MAX_CLIP)
-    participations: int = Field(default=10, ge=1, le=100_000)
+    participations: int = Field(default=10, ge=1, le=MAX_PARTICIPATIONS)
     noise_multiplier: float | None = Field(default=None, ge=0.01, le=1e6)
     noise_by: Literal["server", "clients"] = "server"
     adaptive_clip: AdaptiveClip | None = None
+
+    @property
+    def is_per_unit(self) -> bool:
+        """Whether it hides an image or a group, and not a whole client."""
+        return self.unit != "client"
+
+    @model_validator(mode="before")
+    @classmethod
+    def _follow_unit(cls, value: object) -> object:
+        if isinstance(value, dict) and value.get("unit") in ("image", "group"):
+            return {"clip": UNIT_CLIP, "noise_by": "clients"} | value
+        return value
+
+    @model_validator(mode="after")
+    def _check_unit(self) -> Self:
+        if self.is_per_unit and (self.noise_by == "server" or self.adaptive_clip):
+            raise ValueError(f"leave out noise_by and adaptive_clip: clients clip and add the noise per {self.unit}")
+        return self
+
+
+def keeps_scores(experiment: Mapping[str, Any]) -> bool:
+    """Whether sites send no scores in a run of this experiment, as a journal of any release has it."""
+    return bool((experiment.get("privacy") or {}).get("unit", "client") != "client")
 
 
 class SecureAggregation(Frozen):
@@ -113,6 +146,7 @@ class PrivacySpent(Frozen):
     participations: NonNegativeInt = Field(description="counted updates of that client")
     noise_multiplier: float
     clip: float = Field(description="the clipping norm after this version")
+    unit: Unit = "client"
 
     def __str__(self) -> str:
         return f"epsilon {self.rounded:g} of {self.budget:g} at delta {self.delta:g}"

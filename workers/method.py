@@ -26,6 +26,9 @@ if TYPE_CHECKING:
 SOLVER = "solver."
 """How the names of those tensors of a model begin that only serve its training. `start_from` leaves them behind."""
 
+NOISE = "privacy.noise"
+"""With the sums of a method that `clips`, in a run with `privacy`: the standard deviation of the noise in them."""
+
 
 @dataclass(frozen=True)
 class Traits:
@@ -53,6 +56,8 @@ class Traits:
     incremental: an update is the change of its client's share in a sum that the server keeps, and the client keeps that
     share as private state. `merge` gets the plain sum of the updates in float64, and each change counts at most once.
     once: the tensors of `form` that only the first update of an `incremental` client has.
+    clips: an update is a sum to which no image adds more than an L2 norm of 1, nor any of `Client.groups`, whatever the
+    incoming model is. `merge` gets the plain sum of the updates in float64. Privacy per image or group relies on it.
     """
 
     sums: bool = True
@@ -72,6 +77,7 @@ class Traits:
     mixed: bool = False
     incremental: bool = False
     once: tuple[str, ...] = ()
+    clips: bool = False
 
 
 @dataclass(frozen=True)
@@ -100,6 +106,7 @@ class Client:
     name: of the client. base: the version of the incoming model. setting: classes, texts and experiment.
     incoming: the tensors of the model to start from. train, val: the client's examples for training and validation.
     private: the tensors that the client kept as `Update.private`; empty at first. group: the group of the model.
+    groups: with `privacy.unit: group`, a number for the patient or other group of each training example, int64 (N,).
     """
 
     name: str
@@ -110,6 +117,7 @@ class Client:
     val: Examples
     private: Tensors = field(default_factory=dict)
     group: str = ALL
+    groups: torch.Tensor | None = None
 
     def generator(self, purpose: str) -> torch.Generator:
         """A generator for one purpose. It gives this client the same numbers on every worker and in every attempt."""
@@ -197,6 +205,7 @@ class Method(ABC):
     traits: see Traits. Params: the parameters, which an experiment sets under `method.params`.
     needs_consent: the URLs and the code from outside of Quorate that its parameters name; a site must list them.
     other_backbone: of a `variant` that does not work on the run's backbone.
+    per_unit: the name of the method that takes its place in a run with privacy per image or group.
     """
 
     paper: ClassVar[str] = ""
@@ -204,6 +213,7 @@ class Method(ABC):
     when: ClassVar[str] = ""
     costs: ClassVar[str] = ""
     sends: ClassVar[str] = ""
+    per_unit: ClassVar[str] = ""
     traits: Traits = Traits()
     named: frozenset[str] = frozenset()
     """The clients and sites that its parameters name: a name that nobody has is reported."""
@@ -271,7 +281,8 @@ class Method(ABC):
 
     def fold(self, aggregator: Aggregator, state: "State", group: str) -> Fold:
         """The fold that sums up a group's updates. By default that of the run's aggregator."""
-        return Sum() if self.traits.incremental else aggregator.fold(kept_by(state.server, group))
+        is_plain = self.traits.incremental or self.traits.clips
+        return Sum() if is_plain else aggregator.fold(kept_by(state.server, group))
 
     def merge(self, state: State, folded: Mapping[str, Tensors], server_lr: float) -> State:
         """The next state. folded: the result of each group's fold. By default model + server_lr * step for each."""

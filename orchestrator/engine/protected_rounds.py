@@ -74,7 +74,7 @@ class ProtectedRounds:
         form = self._widened(update_form(self.plan.method, before.tensors[group], is_first=not state.version))
         updates = ((a.client, a.task_id, read(a)) for a in counted)
         try:
-            if self.mechanism.client_noise:
+            if self.mechanism.client_noise and self.mechanism.key_holder:
                 self._unmask_once(counted)
             with self.lease.keep_alive(len(counted) * size(form)):
                 mean, changed = self.mechanism.step(updates, len(counted), form, before.server)
@@ -93,6 +93,8 @@ class ProtectedRounds:
 
     def _step(self, mean: Tensors, counted: list[Accepted]) -> Tensors:
         """What the method merges. Single updates cannot be discounted, so the step gets the mean of their discounts."""
+        if self.mechanism.is_per_unit:
+            return mean
         if self.plan.method.traits.incremental:
             return {name: fixed_point.join(len(counted) * t) for name, t in mean.items()}
         self._check_rounding(mean, len(counted))
@@ -148,8 +150,13 @@ class ProtectedRounds:
         return f"{len(spent)} of {len(clients)} clients have spent their privacy budget"
 
     def facts(self) -> dict[str, object]:
-        """For the journal: the budget that is spent with the version that has just been merged."""
+        """For the journal: the budget that is spent with the version that has just been merged.
+
+        A site that adds its own noise also pays for an update that was not counted, but only once per version.
+        """
         if self.budget is None:
             return {}
         most = max(map(self.state.participations, self.state.roster.sites))
+        if self.mechanism.is_per_unit:
+            most = max(most, min(self.state.version + 1, self.budget.participations))
         return {"privacy": self.budget.spent(most, self.protection().clip).model_dump()}

@@ -1,17 +1,21 @@
 """Lets the keys that an experiment leaves unset follow its method and its aggregator.
 
 A key changes where `compatibility` would refuse its value. Besides, an `incremental` method asks all clients, and
-counts their updates however slow they are.
+counts their updates however slow they are. Privacy per image or group may replace the method itself.
 """
 
 from collections.abc import Callable
 from math import ceil
 from typing import Any
 
+from quorate.orchestrator.experiment.plugin_list import FAMILIES
 from quorate.orchestrator.experiment.privacy_rules import MAX_IN_FLIGHT
 from quorate.schemas.base import Choice
-from quorate.schemas.experiment import Experiment, Rounds
+from quorate.schemas.errors import ConfigError
+from quorate.schemas.experiment import Experiment, Rounds, with_default
+from quorate.schemas.privacy import MAX_PARTICIPATIONS
 from quorate.schemas.staleness import Constant
+from quorate.workers import plugins
 from quorate.workers.method import Traits
 from quorate.workers.orchestrator_plugins import Aggregator
 
@@ -25,10 +29,24 @@ IsChosen = Callable[[str], bool]
 """Whether the user has chosen the value at a dotted path for these plugins."""
 
 
+def following_unit(experiment: Experiment) -> Experiment:
+    """With privacy per image or group: a method that clips each, and a budget for all versions. Raises ConfigError."""
+    privacy, method = experiment.privacy, experiment.method
+    if privacy is None or not privacy.is_per_unit:
+        return experiment
+    if other := plugins.load(FAMILIES["method"], method).per_unit:
+        if method.params:
+            message = f"with privacy per {privacy.unit}, method {other} takes the place of {method.name}"
+            raise ConfigError(message, hint="leave out method.params")
+        method = Choice(name=other)
+    privacy = with_default(privacy, "participations", min(max(1, experiment.rounds.versions), MAX_PARTICIPATIONS))
+    return experiment.model_copy(update={"method": method, "privacy": privacy})
+
+
 def fitting_rounds(experiment: Experiment, traits: Traits, aggregator: Aggregator, is_chosen: IsChosen) -> Rounds:
     """The rounds, with the staleness and the numbers of clients that method and aggregator need."""
     rounds, changes = experiment.rounds, dict[str, Any]()
-    if traits.incremental and rounds.model_fields_set.isdisjoint(COUNTS):
+    if (traits.incremental or traits.clips) and rounds.model_fields_set.isdisjoint(COUNTS):
         changes |= _asking_all(experiment)
     if traits.incremental and "max_staleness" not in rounds.model_fields_set:
         changes["max_staleness"] = INCREMENTAL_STALENESS

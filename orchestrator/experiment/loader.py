@@ -8,7 +8,7 @@ from typing import Any
 from quorate.infra.formats.yaml_files import DEEPEST, Document
 from quorate.orchestrator.experiment import starting_model
 from quorate.orchestrator.experiment.compatibility import incompatibility
-from quorate.orchestrator.experiment.following import fitting_codec, fitting_rounds
+from quorate.orchestrator.experiment.following import fitting_codec, fitting_rounds, following_unit
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.experiment.plugin_list import FAMILIES
 from quorate.orchestrator.experiment.privacy_rules import privacy_conflicts
@@ -60,7 +60,7 @@ def parse_experiment(document: Document, folder: Path) -> Experiment:
 
     start = Path.cwd() if "start_from" in changed else folder
     experiment = _with_private_counts(_with_start(with_params(experiment, parsed), start))
-    return _with_shared_tasks(_following_plugins(experiment, changed))
+    return _with_shared_tasks(_following_plugins(following_unit(experiment), changed))
 
 
 def normalised(experiment: Experiment) -> Experiment:

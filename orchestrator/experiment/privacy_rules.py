@@ -20,6 +20,8 @@ LOUD = 0.05
 def privacy_conflicts(plan: Plan) -> Iterator[str]:
     """Why the guarantees would not hold. Raises ConfigError if the budget allows no update."""
     e = plan.experiment
+    if e.privacy and e.privacy.is_per_unit:
+        yield from _per_unit(plan, e.privacy.unit)
     if plan.privacy_budget:
         yield from _only_sums(plan, "privacy covers only a noisy sum of clipped updates")
     independent = type(plan.method).train_many in (Method.train_many, LocalMethod.train_many)
@@ -30,7 +32,7 @@ def privacy_conflicts(plan: Plan) -> Iterator[str]:
         )
     if e.privacy and e.evaluate.patience:
         yield "privacy does not cover evaluations, but evaluate.patience lets them choose the result; leave it out"
-    if e.privacy and e.privacy.noise_by == "clients" and not e.secure_aggregation:
+    if e.privacy and e.privacy.noise_by == "clients" and not (e.secure_aggregation or e.privacy.is_per_unit):
         yield "a client's share of the noise is too small to hide its update; use secure_aggregation: true"
     if e.secure_aggregation:
         yield from _only_sums(plan, "secure_aggregation reveals only a sum of rounded updates")
@@ -40,6 +42,9 @@ def privacy_conflicts(plan: Plan) -> Iterator[str]:
 def privacy_warnings(plan: Plan) -> Iterator[str]:
     """A warning if the noise will probably outweigh the updates."""
     budget, quorum = plan.privacy_budget, plan.experiment.rounds.quorum
+    if budget and budget.spec.is_per_unit:
+        yield from _needless_noise(plan.experiment)
+        return
     if budget and budget.noise_multiplier / quorum > LOUD:
         yield (
             f"the noise of this privacy budget needs about {ceil(budget.noise_multiplier / LOUD)} clients per version, "
@@ -55,10 +60,32 @@ def privacy_warnings(plan: Plan) -> Iterator[str]:
         )
 
 
+def _needless_noise(e: Experiment) -> Iterator[str]:
+    clients = len(e.sites) if e.sites else e.rounds.in_flight
+    shares = e.rounds.floor if e.secure_aggregation else 1
+    if shares < clients < MAX_IN_FLIGHT:
+        cure = "raise rounds.floor" if e.secure_aggregation else "set secure_aggregation: true, and raise rounds.floor"
+        yield (
+            f"{clients} clients add {sqrt(clients / shares):.2g} times the noise that one sum of all needs, which "
+            f"costs accuracy ({cure} and rounds.quorum to {clients})"
+        )
+
+
+def _per_unit(plan: Plan, unit: str) -> Iterator[str]:
+    e = plan.experiment
+    if not plan.method.traits.clips:
+        yield f"privacy per {unit} needs a method that clips each {unit}, which {e.method.name} does not; use logistic"
+    if e.start_from:
+        yield f"privacy per {unit} covers neither an earlier model nor its split; leave out start_from"
+
+
 def _only_sums(plan: Plan, premise: str) -> Iterator[str]:
-    e, selector = plan.experiment, plan.selector
-    needs = "" if plan.method.traits.incremental and not e.privacy else _beyond_the_sum(plan.method)
-    if needs:
+    e, selector, traits = plan.experiment, plan.selector, plan.method.traits
+    needs_only_sums = e.privacy.is_per_unit if e.privacy else traits.incremental
+    needs = "" if needs_only_sums else _beyond_the_sum(plan.method)
+    if needs and e.privacy and (traits.clips or plan.method.per_unit):
+        yield f"{premise}, but method {e.method.name} {needs}; use privacy.unit: image, or a method such as fedavg"
+    elif needs:
         yield f"{premise}, but method {e.method.name} {needs}; use another method, such as fedclip or fedavg"
     if e.aggregator.name != "mean":
         yield f"{premise}, but aggregator {e.aggregator.name} looks at each update; use aggregator: mean"

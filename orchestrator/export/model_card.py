@@ -29,8 +29,24 @@ PERSONAL_INCLUDED = (
     "clients/ holds the clients' personal models. The accuracies are theirs. Others use the shared model."
 )
 PERSONAL_MISSING = "The clients' personal models are not included: their private state is not in this store."
+PERSONAL_AT_SITE = "The personal models of this site are not included: `--client` exports one."
 
 MASKED = "The updates were masked: the orchestrator saw only sums of {floor} or more (secure aggregation)."
+
+PER_UNIT = (
+    "The training has differential privacy for each {unit}: {spent}. That compares the run with one in which the "
+    "{unit} is blank: it is counted, but contributes zeros. Compared with one in which another {unit} takes its "
+    "place, {replaced}. The numbers of images, their owners and the names of the classes count as public. {several} "
+    "The clients clipped each {unit}'s share and added the noise, with the multiplier {spent.noise_multiplier:.3g}, in "
+    "at most {spent.participations} rounds. This covers the tensors. It covers nothing else in the list above, nor "
+    "personal models."
+)
+SEVERAL = {
+    "image": "A person with several images, or an image with copies, has less protection.",
+    "group": "A group, such as a patient, has less protection if several owners have images of it.",
+}
+SCORES_KEPT = "The sites kept their scores, because their test images have differential privacy too."
+SCORES_EXACT = "The simulation reported exact scores, which sites would keep to themselves. They are not covered."
 
 BEFORE_0_4 = (
     "The run began before Quorate 0.4. Sites then also sent their host names, the names of all domains, and plain "
@@ -87,11 +103,16 @@ class CardData:
     fit: Fit | None = None
 
     @property
+    def site(self) -> str:
+        """The site whose own copy of the result this is; empty for the coordinator's."""
+        return str(self.events[0].facts.get("site", "")) if self.events else ""
+
+    @property
     def personal_note(self) -> str:
         """A sentence on personal models; empty if the method has none."""
         if not self.is_personal:
             return ""
-        return PERSONAL_INCLUDED if self.clients else PERSONAL_MISSING
+        return PERSONAL_INCLUDED if self.clients else PERSONAL_AT_SITE if self.site else PERSONAL_MISSING
 
 
 @dataclass(frozen=True)
@@ -122,13 +143,15 @@ def _head(card: CardData, clients: int) -> list[str]:
     facts = card.facts
     purpose = PURPOSE[facts.objective].format(len(facts.classes))
     pipeline = "image-classification" if facts.classes else "zero-shot-image-classification"
+    owners = f"{len(card.events[0].facts['experiment']['sites'])} sites" if card.site else f"{clients} clients"
     return [
         f"---\nlibrary_name: open_clip\npipeline_tag: {pipeline}\ntags: [clip, federated-learning]\n---",
         f"# {facts.run}: {_text(facts.method.name)} on {_text(_backbone(card))}",
         f"An adapter for a frozen CLIP that {purpose}. It has {size(card.bytes)} of "
-        f"tensors and was trained with Quorate on the images of {clients} clients, up to version {facts.version}."
+        f"tensors and was trained with Quorate on the images of {owners}, up to version {facts.version}."
         + (f" It is the model of the owner `{facts.client}`." if facts.client else "")
-        + (f" It is the model of the group `{facts.group}`, one of several." if facts.group else ""),
+        + (f" It is the model of the group `{facts.group}`, one of several." if facts.group else "")
+        + (f" All figures are those of the site `{card.site}`, which made this export." if card.site else ""),
     ]
 
 
@@ -184,7 +207,7 @@ def _data(card: CardData, evaluations: Evaluations, scores: Mapping[str, Score])
 
 def _accuracy(card: CardData, evaluations: Evaluations, scores: Mapping[str, Score]) -> list[str]:
     if not scores:
-        return ["## Accuracy", "The last version was not evaluated."]
+        return ["## Accuracy", SCORES_KEPT if evaluations.keeps_scores else "The last version was not evaluated."]
     domains: dict[str, list[Score]] = {}
     for name, score in scores.items():
         domains.setdefault(_domain(evaluations, name), []).append(score)
@@ -269,7 +292,14 @@ def _privacy(card: CardData, evaluations: Evaluations) -> Iterator[str]:
         yield BEFORE_0_4
     if experiment.get("secure_aggregation"):
         yield MASKED.format(**experiment["rounds"])
+    if card.site and experiment.get("privacy") and not card.facts.client:
+        privacy = {"unit": "client"} | experiment["privacy"]
+        budget = "per {unit}: epsilon {epsilon:g} at delta {delta:g}".format(**privacy)
+        yield f"The run has a budget of differential privacy {budget}. The coordinator's export has the details."
+        return
     yield _guarantee(None if card.facts.client else card.report.privacy)
+    if card.report.privacy and card.report.privacy.unit != "client" and not sites:
+        yield SCORES_EXACT
     if card.report.privacy and not card.facts.client:
         yield from _guarantees_of_sites(card.report.privacy, sites, evaluations)
 
@@ -280,6 +310,8 @@ def _guarantee(spent: PrivacySpent | None) -> str:
             "An update can reveal something about the images it was trained on, and so can this adapter. It comes with "
             "no guarantee such as differential privacy."
         )
+    if spent.unit != "client":
+        return PER_UNIT.format(unit=spent.unit, spent=spent, replaced=_epsilon(spent, 2), several=SEVERAL[spent.unit])
     return (
         f"The training has differential privacy for all training images of each client: {spent}. That compares the "
         "run with one in which the client contributes zeros. Compared with one in which it has other images, "

@@ -1,18 +1,16 @@
 """The privacy budget: how much noise it takes, and how often a client may take part.
 
 Each counted update of a client is one Gaussian mechanism with sensitivity 1. Nobody controls who arrives in time, so no
-amplification by sampling is claimed. m mechanisms with noise z equal one with noise z / sqrt(m), whose exact epsilon
-comes from the library dp-accounting.
+amplification by sampling is claimed.
 """
 
 from bisect import bisect_right
 from dataclasses import dataclass
 from math import ceil, sqrt
-from types import ModuleType
 
-from quorate.infra.settings import require_extra
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.privacy import Privacy, PrivacySpent
+from quorate.workers.privacy.accounting import epsilon, least_noise
 
 MARGIN = 1 + 1e-6
 """A calibrated noise is raised by this factor, so that rounding cannot carry epsilon over the budget."""
@@ -29,7 +27,7 @@ class Budget:
     @classmethod
     def of(cls, spec: Privacy) -> "Budget":
         """Raises ConfigError if the budget is too small for a single update."""
-        for_one = float(_library().get_sigma_gaussian(spec.epsilon, spec.delta)) * MARGIN
+        for_one = least_noise(spec.epsilon, spec.delta) * MARGIN
         noise = spec.noise_multiplier or for_one * sqrt(spec.participations)
         counts = range(1, spec.participations + 1)
         allowed = bisect_right(counts, spec.epsilon, key=lambda count: epsilon(noise, count, spec.delta))
@@ -46,22 +44,10 @@ class Budget:
         return PrivacySpent(
             epsilon=epsilon(self.noise_multiplier, participations, self.spec.delta), budget=self.spec.epsilon,
             delta=self.spec.delta, participations=participations, noise_multiplier=self.noise_multiplier, clip=clip,
+            unit=self.spec.unit,
         )  # fmt: skip
-
-
-def epsilon(noise_multiplier: float, releases: int, delta: float) -> float:
-    """The epsilon of one or more releases of a Gaussian mechanism."""
-    return float(_library().get_epsilon_gaussian(noise_multiplier / sqrt(releases), delta))
 
 
 def group_epsilon(spent: PrivacySpent, norms: int) -> float:
     """Epsilon, rounded up, for a change that moves a sum by several clipping norms, as a site's clients together do."""
     return ceil(100 * epsilon(spent.noise_multiplier / norms, spent.participations, spent.delta)) / 100
-
-
-def _library() -> ModuleType:
-    require_extra("privacy", "dp_accounting")
-    import dp_accounting  # noqa: PLC0415
-
-    library: ModuleType = dp_accounting
-    return library

@@ -16,12 +16,16 @@ from quorate.schemas.errors import MaskRefused
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.messages import Rejected
 from quorate.schemas.privacy import MaskRequest, Protection, Terms
+from quorate.workers.method import NOISE
 from quorate.workers.privacy import clipping, fixed_point, noise
 from quorate.workers.privacy.protected_update import MASKED, client_noise, max_value
 from quorate.workers.tensors import Tensors
 
 CLIP = "privacy/clip"
 """The server tensor with the current norm of adaptive clipping."""
+
+HEADROOM = 2**10
+"""How many times `max_value` a sum over images may reach: half of what 32 bits hold."""
 
 
 class Mechanism:
@@ -33,6 +37,7 @@ class Mechanism:
     def __init__(self, experiment: Experiment, budget: Budget | None, run: str, key_holder: str) -> None:
         self.experiment, self.privacy, self.run = experiment, experiment.privacy, run
         self.noise_multiplier = budget.noise_multiplier if budget else 0.0
+        self.is_per_unit = bool(self.privacy and self.privacy.is_per_unit)
         self.client_noise = client_noise(experiment, self.noise_multiplier)
         self.server_noise = 0.0 if self.client_noise else self.noise_multiplier
         self.key_holder = key_holder_client.connect(key_holder) if experiment.secure_aggregation else None
@@ -48,30 +53,37 @@ class Mechanism:
         return masked_form(_length(self._summed_form(form))) if self.key_holder else self._summed_form(form)
 
     def rejection(self, client: str, task_id: str, tensors: Tensors) -> Rejected | None:
-        """Why the mask of an update could not be removed, which would spoil the whole sum. Raises StoreError."""
+        """Why an update would spoil the whole sum, as one does whose mask cannot be removed. Raises StoreError."""
         if self.key_holder:
             seeds = (sealed_seed(client, task_id, tensors),)
             try:
                 self.key_holder.check(MaskRequest(terms=self._terms(len(tensors[MASKED])), seeds=seeds))
             except MaskRefused as e:
                 return Rejected(reason="key holder", detail=e.message)
+        elif self.is_per_unit and not self._is_possible(fixed_point.flatten(tensors), 1):
+            return Rejected(reason="implausible", detail="the sum is too large")
         return None
 
     def step(self, updates: Iterable[Sent], count: int, form: Tensors, server: Tensors) -> tuple[Tensors, Tensors]:
         """The mean of `count` updates in float64, and the server tensors that change. Raises MaskRefused, StoreError.
 
-        With differential privacy the denominator is `rounds.quorum`, however many updates there are.
+        With differential privacy the denominator is `rounds.quorum`, however many updates there are. Per image or
+        group, the result is the sum itself with its NOISE.
         """
         form = self._summed_form(form)
         total = fixed_point.unflatten(self._noisy_sum(updates, count, _length(form)), form)
         if self.privacy is None:
             return {name: t / count for name, t in total.items()}, {}
+        if self.is_per_unit:
+            return total | {NOISE: torch.tensor(self.client_noise * sqrt(count))}, {}
         clip, adaptive = self.protection(server).clip, self.privacy.adaptive_clip
         mean = {name: t / self.experiment.rounds.quorum for name, t in total.items()}
         changed = {CLIP: torch.tensor(clipping.next_clip(total, count, clip, adaptive))} if adaptive else {}
         return clipping.to_update(mean, clip, adaptive), changed
 
     def _noisy_sum(self, updates: Iterable[Sent], count: int, length: int) -> torch.Tensor:
+        if self.key_holder is None and self.is_per_unit:
+            return sum((fixed_point.flatten(tensors) for *_, tensors in updates), start=torch.zeros(length))
         if self.key_holder is None:
             bounded = (fixed_point.flatten(clipping.clipped(tensors, 1.0)) for *_, tensors in updates)
             return sum(bounded, start=noise.gaussian(length, self.server_noise))
@@ -80,12 +92,15 @@ class Mechanism:
         if self.server_noise:  # before decoding: a client could make the sum overflow, and so learn its exact sign
             words += fixed_point.quantise(noise.gaussian(length, self.server_noise), largest)
         total = fixed_point.dequantise(words, largest)
-        if not self._is_possible(total, count, largest):
+        if not self._is_possible(total, count):
             raise MaskRefused("the sum is too large, so one of the masked updates is not valid")
         return total
 
-    def _is_possible(self, total: torch.Tensor, count: int, largest: float) -> bool:
+    def _is_possible(self, total: torch.Tensor, count: int) -> bool:
         """Whether honest clients can have made this sum. Noise is above its bound with a probability below 1e-21."""
+        largest = max_value(self.experiment, self.noise_multiplier)
+        if self.is_per_unit:
+            return bool((total.abs() <= HEADROOM * largest).all())
         if self.privacy is None:
             return bool((total.abs() <= 1.001 * count * largest).all())
         std = self.server_noise + self.client_noise * sqrt(count)

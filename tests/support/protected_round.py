@@ -11,6 +11,7 @@ from quorate.workers.privacy.protected_update import Protect
 from quorate.workers.tensors import generator, norm
 from tests.support.toys import experiment
 
+BLOB = Ref(blob=BlobRef(key="", sha256="0" * 64, size=0))
 QUIET = {"epsilon": 10_000, "noise_multiplier": 0.01}
 """So little noise that the updates show."""
 
@@ -32,7 +33,7 @@ class Round:
     def send(self, client, update, server=None, enrolment=None):
         task = Task(
             run="r", task_id="t", kind="train", base=0, deadline_s=1, seed=0,
-            setting=Ref(blob=BlobRef(key="", sha256="0" * 64, size=0)),
+            setting=BLOB, inputs={"model": BLOB},
             protection=self.mechanism.protection(server or {}),
         )  # fmt: skip
         protect = Protect(self.mechanism.experiment, task, client, enrolment)

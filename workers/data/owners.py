@@ -15,10 +15,19 @@ from quorate.schemas.objective import IN_WORDS, Objective
 from quorate.schemas.validation_errors import suggestion
 from quorate.workers.data.group_partition import partition_groups
 from quorate.workers.data.group_split import kept_together, units_of
+from quorate.workers.data.image_contents import with_contents
 from quorate.workers.data.image_copies import with_copies
 from quorate.workers.data.images import NO_DOMAIN, Images, Indices
 from quorate.workers.data.owner_names import owner_names
-from quorate.workers.data.train_test_split import Parts, all_for_testing, grouped, permuted, predefined, stratified
+from quorate.workers.data.train_test_split import (
+    Parts,
+    all_for_testing,
+    grouped,
+    permuted,
+    predefined,
+    stratified,
+    with_independent_parts,
+)
 from quorate.workers.plugins import load
 
 
@@ -100,17 +109,19 @@ def read_images(data: Data, cache: Path) -> Images:
     return images
 
 
-def owners_of(images: Images, data: Data, *, seed: int, site: str | None = None) -> Owners:
+def owners_of(images: Images, data: Data, *, seed: int, site: str | None = None, independent: bool = False) -> Owners:
     """Set held-out domains aside, divide the other images among clients, and split what each client has.
 
     Clients and a split that the data set itself gives are kept. In the pool, clients are named by the data set or by
     the partition; without either there is one, `client-0`. At a site, clients are called `<site>.<client>`, or `<site>`
     if there is only one, and owners of held-out domains `<site>.<domain>`. A domain such as `Real World` becomes
     `Real_World` in names. A group stays with one client of a partition, and groups and copies stay in one part.
-    Depends only on the images and the seed. Raises DataError, PluginError.
+    Depends only on the images and the seed. independent: see `with_independent_parts`. Raises DataError, PluginError.
     """
     hold_out = _held_out_domains(data.hold_out, images)
     images = _with_split_or_domains(images, hold_out)
+    if independent:
+        images = with_independent_parts(with_contents(images), seed)
     kept = np.flatnonzero([d not in hold_out for d in images.domains])
     if not len(kept):
         raise DataError("every domain is held out: nothing is left to train on", hint="shorten hold_out")

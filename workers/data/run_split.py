@@ -27,11 +27,15 @@ def as_in_0_3(images: Images) -> Images:
 
 @dataclass(frozen=True)
 class Splitter:
-    """Divides images as `owners_of` does, but keeps the parts that are on record. Raises DataError, PluginError."""
+    """Divides images as `owners_of` does, but keeps the parts that are on record. Raises DataError, PluginError.
+
+    independent: no image affects the part of another, so no record does either.
+    """
 
     data: Data
     seed: int
     site: str | None = None
+    independent: bool = False
 
     def decide(self, images: Images, earlier: Sequence[SplitRecord] = ()) -> tuple[SplitRecord, SplitChanges | None]:
         """The record of a run that begins, and what has changed since the earlier runs, if there are any.
@@ -52,11 +56,13 @@ class Splitter:
     def owners(self, images: Images, record: SplitRecord | None) -> Owners:
         """The owners in a run with this record. Runs of Quorate 0.3 have none."""
         if record is None:
-            return owners_of(images, self.data, seed=self.seed, site=self.site)
+            return owners_of(images, self.data, seed=self.seed, site=self.site, independent=self.independent)
         images = recorded_images(with_contents(images), record)
         if images.groups and not record.keeps_groups:  # an earlier release made it, which could not read DICOM
             images = replace(images, is_pinned=True, groups=images.groups if any(images.groups) else ())
-        return as_recorded(self.owners(images, None), record)
+        drawn = self.owners(images, None)
+        recorded = as_recorded(drawn, record)
+        return replace(recorded, clients=drawn.clients) if self.independent else recorded
 
 
 @dataclass(frozen=True)

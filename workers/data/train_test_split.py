@@ -3,13 +3,16 @@
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
+from itertools import zip_longest
 from typing import get_args
 
 import numpy as np
 
+from quorate.schemas.base import derive
 from quorate.workers.data.images import Images, Indices, Part
 
 PARTS: tuple[Part, ...] = get_args(Part)
+FIFTHS: tuple[Part, ...] = ("train", "train", "train", "val", "test")
 
 
 @dataclass(frozen=True)
@@ -63,6 +66,22 @@ def permuted(count: int, seed: int) -> Parts:
 def predefined(parts: Sequence[Part]) -> Parts:
     """The split that comes with a data set. parts: one per image."""
     return Parts(*(np.flatnonzero(np.array(parts) == part) for part in PARTS))
+
+
+def with_independent_parts(images: Images, seed: int) -> Images:
+    """The images with parts that no other image affects: a hash of the group, or else of the file, decides 60/20/20.
+
+    Differential privacy needs this, because one more image or another label reshuffles a stratified split. Parts that
+    the data give are kept. The images need their `contents`.
+    """
+    if images.parts and not images.is_val_added:
+        return images
+    keys = (group or content for content, group in zip_longest(images.contents, images.groups))
+    parts = tuple(FIFTHS[derive(seed, "part", key) % len(FIFTHS)] for key in keys)
+    if images.parts:
+        pairs = zip(images.parts, parts, strict=True)
+        parts = tuple(given if given == "test" else "val" if drawn == "val" else "train" for given, drawn in pairs)
+    return replace(images, parts=parts, is_val_added=False)
 
 
 def all_for_testing(count: int) -> Parts:

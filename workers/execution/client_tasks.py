@@ -6,7 +6,7 @@ client depends neither on the worker nor on the attempt.
 
 import math
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
 from itertools import islice
@@ -17,7 +17,7 @@ import structlog
 import torch
 from torch import nn
 
-from quorate.schemas.errors import BlobCorrupt, BlobMissing, CodecError, ConfigError, DataError
+from quorate.schemas.errors import BlobCorrupt, BlobMissing, CodecError, ConfigError, DataError, Refused
 from quorate.schemas.messages import ClientResult, ClientSlot, Task
 from quorate.schemas.privacy import Enrolment
 from quorate.workers.data.lazy_images import images_used
@@ -42,7 +42,9 @@ from quorate.workers.pipeline import (
     write_update,
 )
 from quorate.workers.plugins import load
-from quorate.workers.privacy.protected_update import Protect, check_enrolment
+from quorate.workers.privacy.answers import Answers
+from quorate.workers.privacy.protected_update import Protect
+from quorate.workers.privacy.units import training_groups, without_scores
 from quorate.workers.readout import Cosine
 from quorate.workers.setting import Setting
 from quorate.workers.tensors import Tensors, on_device
@@ -63,6 +65,7 @@ class ClientTask:
     """One `train` or `evaluate` task, with all that its clients share.
 
     setting, incoming: on the device of the task. The clients' examples go there too, and updates come back to the CPU.
+    keep: gets the results of an evaluation before the scores that must not leave the site are removed.
     """
 
     task: Task
@@ -72,6 +75,7 @@ class ClientTask:
     resources: Resources
     private: PrivateStore
     blobs: BlobClient
+    keep: Callable[[Sequence[ClientResult]], None] = lambda _: None
 
     def encode(self) -> int:
         """Encode the images of all clients that have a use for features. Returns how many were encoded."""
@@ -88,8 +92,8 @@ class ClientTask:
 
         Raises ConnectionTooSlow before any training if the updates could not be uploaded in time.
         """
-        if self._enrolment:
-            check_enrolment(self._enrolment, self.setting.experiment, self.task)
+        if self._answers and (self.setting.experiment.transforms or not self.method.traits.clips):
+            raise Refused("privacy per image or group needs a method that clips each, and no transforms")
         size = expected_size(self.method.form(self.incoming), self._encoding[0])
         self.blobs.check_upload(len(self.task.clients) * size)
         slots = iter(self.task.clients)
@@ -116,7 +120,8 @@ class ClientTask:
                 results[first] = pooled(results[first], list(clients.values()), self.setting.experiment.evaluate)
             for slot in self._to_compare(clients):
                 results[slot.client] = self._compare(slot, results[slot.client], clients[slot.client])
-        yield from results.values()
+        self.keep(list(results.values()))
+        yield from map(without_scores, results.values()) if self._answers else results.values()
 
     @one_thread()  # if other processes are busy, two threads that wait for each other take ten times as long as one
     def _train(self, slots: list[ClientSlot]) -> list[ClientResult]:
@@ -150,13 +155,16 @@ class ClientTask:
 
     def _prepare(self, slot: ClientSlot) -> "_Ready":
         """Read what a client trains on. Raises DataError."""
-        owned = [(owner.parts, *self._examples(owner)) for owner in self._training_owners(slot)]
+        owners = self._training_owners(slot)
+        owned = [(owner.parts, *self._examples(owner)) for owner in owners]
         private, metrics = self._read_private(slot)
+        groups = training_groups(self.setting.experiment, owners[0])
         client = Client(
             name=slot.client, base=self.task.base, setting=self.setting, incoming=self.incoming,
             train=concatenate([select(examples, parts.train) for parts, examples, _ in owned]).to(self.device),
             val=concatenate([select(examples, parts.val) for parts, examples, _ in owned]).to(self.device),
             private=on_device(of_method(private), self.device), group=self.task.group,
+            groups=None if groups is None else groups.to(self.device),
         )  # fmt: skip
         return _Ready(slot, client, private, metrics, sum(encodes for *_, encodes in owned))
 
@@ -190,7 +198,8 @@ class ClientTask:
         if self.setting.experiment.is_protected:  # the loss and the weight would travel unprotected
             update = replace(update, weight=1.0, metrics={})
             experiment, incremental = self.setting.experiment, self.method.traits.incremental
-            transforms = [*transforms, Protect(experiment, self.task, ready.slot.client, self._enrolment, incremental)]
+            protect = Protect(experiment, self.task, ready.slot.client, self._enrolment, incremental, self._answers)
+            transforms = [*transforms, protect]
         encoded = encode_update(ready.client, update, private=ready.private, codec=codec, transforms=transforms)
         private = self.private.write(self.task.run, ready.slot, encoded.private)
         encodes = ready.encodes + images_used(ready.client.train.x)
@@ -275,6 +284,12 @@ class ClientTask:
     @property
     def _enrolment(self) -> Enrolment | None:
         return self.resources.site.data.key_holder if self.resources.site else None
+
+    @property
+    def _answers(self) -> Answers | None:
+        """What this site has sent, if the run has privacy per image or group. A simulation has no such record."""
+        site, privacy = self.resources.site, self.setting.experiment.privacy
+        return Answers(site.data.private, self.task.run, privacy) if site and privacy and privacy.is_per_unit else None
 
     @cached_property
     def _owners(self) -> Owners:

@@ -122,6 +122,7 @@ class Logistic(Method):
         "the penalty pulls the head towards a multiple of zero-shot, and validation chooses both",
     )
     traits = Traits(lossy=False, discounted=False, aggregates=False, incremental=True, once=(GRAM, COUNTS))
+    per_unit = "clipped_logistic"
 
     class Params(Frozen):
         """The candidates. Without validation images the first penalty and the first prior are used.

@@ -2,20 +2,28 @@
 
 import secrets
 from dataclasses import dataclass
+from functools import partial
 from math import sqrt
 
 import torch
 
+from quorate.schemas.base import canonical, digest
 from quorate.schemas.errors import CodecError, ConfigError
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.messages import Task
 from quorate.schemas.privacy import Enrolment, Protection, Terms
 from quorate.workers.pipeline import Transform
 from quorate.workers.privacy import clipping, fixed_point, masks, noise
+from quorate.workers.privacy.answers import Answers
 from quorate.workers.tensors import Tensors, is_finite
 
 MASKED, SEALED = "masked", "sealed_seed"
 """The two tensors of a masked update, both int32."""
+WORDS, SEED = "words", "seed"
+"""What a site records of a masked answer."""
+
+STEPS_PER_SIGMA = 64
+"""How finely a sum over images is rounded after it got its noise. The rounding then only acts as more noise."""
 
 
 @dataclass(frozen=True)
@@ -23,6 +31,7 @@ class Protect(Transform):
     """The last transform of a client's update: clips it, adds the client's share of the noise, and masks it.
 
     enrolment: from site.yaml. incremental: the method's trait; its sums need more bits.
+    answers: the record of a site, for privacy per image or group.
     """
 
     experiment: Experiment
@@ -30,16 +39,48 @@ class Protect(Transform):
     client: str
     enrolment: Enrolment | None = None
     incremental: bool = False
+    answers: Answers | None = None
 
     def on_client(self, tensors: Tensors, kept: Tensors, generator: torch.Generator) -> tuple[Tensors, Tensors]:
         """The tensors to send. The generator is not used, because its seed is public. Raises CodecError."""
         if not all(map(is_finite, tensors.values())):
             raise CodecError("the update is not finite", hint="lower the method's lr")
+        if self.experiment.privacy and self.experiment.privacy.is_per_unit:
+            return self._answer(tensors), {}
         if self.incremental:
             tensors = {name: fixed_point.split(t, max_value(self.experiment, 0)) for name, t in tensors.items()}
         if privacy := self.experiment.privacy:
             tensors = clipping.to_contribution(tensors, self._protection.clip, privacy.adaptive_clip)
-        return self._masked(self._quantised(tensors)) if self.experiment.secure_aggregation else tensors, {}
+        if self.experiment.secure_aggregation:
+            tensors = self._masked(self._quantised(tensors), secrets.token_bytes(masks.SEED_BYTES))
+        return tensors, {}
+
+    def _answer(self, sums: Tensors) -> Tensors:
+        """Sums that the method has clipped, with noise. A site that is asked the same again repeats its answer.
+
+        The mask is repeated too, so the key holder lets that noise into one sum only.
+        """
+        task, make = self.task, partial(self._noised, sums)
+        question = [
+            task.setting.blob.sha256,
+            task.inputs["model"].blob.sha256,
+            task.base,
+            self._protection.model_dump(),
+        ]
+        multiplier = self._protection.noise_multiplier
+        answer = self.answers.once(digest(canonical(question)), multiplier, make) if self.answers else make()
+        if not self.experiment.secure_aggregation:
+            return answer
+        return self._masked(answer[WORDS].numpy(), answer[SEED].numpy().tobytes())
+
+    def _noised(self, sums: Tensors) -> Tensors:
+        vector, multiplier = fixed_point.flatten(sums), self._protection.noise_multiplier
+        vector += noise.gaussian(len(vector), client_noise(self.experiment, multiplier))
+        if not self.experiment.secure_aggregation:
+            return fixed_point.unflatten(vector.float(), sums)
+        words = fixed_point.quantise(vector, max_value(self.experiment, multiplier))
+        seed = bytearray(secrets.token_bytes(masks.SEED_BYTES))
+        return {WORDS: torch.from_numpy(words), SEED: torch.frombuffer(seed, dtype=torch.uint8)}
 
     @property
     def _protection(self) -> Protection:
@@ -58,8 +99,8 @@ class Protect(Transform):
             vector += noise.gaussian(len(vector), std)
         return fixed_point.quantise(vector, largest)
 
-    def _masked(self, words: fixed_point.Words) -> Tensors:
-        seed, public_key = secrets.token_bytes(masks.SEED_BYTES), self._protection.public_key
+    def _masked(self, words: fixed_point.Words, seed: bytes) -> Tensors:
+        public_key = self._protection.public_key
         token = bytes.fromhex(self.enrolment.tokens[self.client]) if self.enrolment else bytes(masks.TOKEN_BYTES)
         terms = Terms(run=self.task.run, length=len(words), threshold=self.experiment.rounds.floor)
         sealed = masks.seal(seed, token, public_key, terms=terms, client=self.client, task_id=self.task.task_id)
@@ -72,18 +113,27 @@ class Protect(Transform):
 def client_noise(experiment: Experiment, noise_multiplier: float) -> float:
     """The standard deviation of a client's share. The shares in the smallest possible sum make the whole noise."""
     by_clients = experiment.privacy is not None and experiment.privacy.noise_by == "clients"
-    return noise_multiplier / sqrt(experiment.rounds.floor) if by_clients else 0.0
+    shares = experiment.rounds.floor if experiment.secure_aggregation else 1
+    return noise_multiplier / sqrt(shares) if by_clients else 0.0
 
 
 def max_value(experiment: Experiment, noise_multiplier: float) -> float:
-    """The largest absolute value under a mask. The server's noise is at most 500 times that, so it fits into a sum."""
+    """The largest absolute value under a mask. The server's noise is at most 500 times that, so it fits into a sum.
+
+    A sum over images has no such bound. Its value only sets the rounding, and the sum may be 1,024 times as large.
+    """
+    if experiment.privacy and experiment.privacy.is_per_unit:
+        return client_noise(experiment, noise_multiplier) * fixed_point.LEVELS / STEPS_PER_SIGMA
     if experiment.secure_aggregation and not experiment.privacy:
         return experiment.secure_aggregation.max_value
     return 1 + noise.MAX_SIGMAS * (client_noise(experiment, noise_multiplier) or noise_multiplier / 500)
 
 
 def check_enrolment(enrolment: Enrolment, experiment: Experiment, task: Task) -> None:
-    """Raise ConfigError if a training task asks for less protection than the site demands."""
+    """Raise ConfigError if a training task asks for less protection than the site demands.
+
+    It serves programs of earlier releases. Workers check the enrolment with the site's policy.
+    """
     if not experiment.secure_aggregation:
         raise ConfigError("this site sends only masked updates", hint="set secure_aggregation: true in the experiment")
     if experiment.rounds.floor < enrolment.threshold:

@@ -1,0 +1,29 @@
+"""Epsilon and noise of the Gaussian mechanism with sensitivity 1, from the library dp-accounting.
+
+Releases with the noise multipliers z_i together equal one release with the noise 1 / sqrt(sum of 1 / z_i^2).
+"""
+
+from functools import cache
+from math import sqrt
+from types import ModuleType
+
+from quorate.infra.settings import require_extra
+
+
+def epsilon(noise_multiplier: float, releases: int, delta: float) -> float:
+    """The epsilon of one or more releases of a Gaussian mechanism."""
+    return float(_library().get_epsilon_gaussian(noise_multiplier / sqrt(releases), delta))
+
+
+@cache
+def least_noise(budget: float, delta: float) -> float:
+    """The noise multiplier with which a single release spends the whole budget."""
+    return float(_library().get_sigma_gaussian(budget, delta))
+
+
+def _library() -> ModuleType:
+    require_extra("privacy", "dp_accounting")
+    import dp_accounting  # noqa: PLC0415
+
+    library: ModuleType = dp_accounting
+    return library
