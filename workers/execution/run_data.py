@@ -17,6 +17,7 @@ from quorate.workers.data.owners import Owners, read_images
 from quorate.workers.data.run_split import SiteRecords, Splitter, as_in_0_3
 from quorate.workers.data.train_test_overlap import find_overlap, find_shared_groups
 from quorate.workers.execution.site import Site
+from quorate.workers.privacy.units import check_units
 
 log = structlog.get_logger()
 
@@ -32,10 +33,12 @@ class RunData:
         if data is None:
             raise ConfigError("the experiment is for sites, but this worker belongs to none")
         self._setting, self._run, self._cache = setting, run, cache
-        self._splitter = Splitter(data, setting.experiment.seed, site.name if site else None)
+        privacy, self._site = setting.experiment.privacy, site.data if site else None
+        independent = bool(privacy and privacy.is_per_unit)
+        self._splitter = Splitter(data, setting.experiment.seed, site.name if site else None, independent)
         self._records = SiteRecords(site.data.private) if site else None
         self._lists = ImageListCache(cache / "listings")
-        self.key = self._key(run, setting.experiment.seed)
+        self.key = self._key(f"{run} per {privacy.unit}" if privacy and independent else run, setting.experiment.seed)
 
     def list_id(self) -> FileId:
         """Changes when a run of this name begins anew."""
@@ -67,6 +70,7 @@ class RunData:
         images = self._listed(refresh=False)
         owners = self._splitter.owners(images, record)
         owners.check_objective(self._setting.experiment.objective)
+        check_units(self._setting.experiment, owners, self._site)
         return owners, ImageTracker(images, self._read)
 
     def _keep(
