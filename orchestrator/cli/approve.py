@@ -1,5 +1,6 @@
 """`quorate approve`: the owner of a site reads and approves experiments. Never imports torch."""
 
+import textwrap
 from collections.abc import Mapping
 from pathlib import Path
 
@@ -79,9 +80,10 @@ def _print_experiment(request: ApprovalRequest) -> None:
         "coordinator may change that schedule without a new approval.",
         f"Updates are {'masked' if experiment.secure_aggregation else 'not masked'}. Unless the policy withholds it, "
         "this leaves the site:",
-        *(f"- {item.what}" for item in disclosures(terms)),
     ]
     print_lines(console, "\n".join(lines), wrap=True)
+    for item in disclosures(terms):
+        click.echo(textwrap.fill(str(item), console.width, initial_indent="- ", subsequent_indent="  "))
 
 
 def _is_confirmed(sha256: str) -> bool:

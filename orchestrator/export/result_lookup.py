@@ -109,7 +109,8 @@ def _written(snapshot: Snapshot, parent: Path, source: str) -> Found:
     folder, facts = snapshot.write(parent)
     report = build_report(snapshot.run, snapshot.events, facts.sha256)
     files.write_whole(folder / run_folder.REPORT, (report.model_dump_json(indent=2) + "\n").encode())
-    return Found(str(folder), note=f"using version {snapshot.version} of run {snapshot.run}, {source}")
+    more = "; later ones may follow" if report.status == "unfinished" else ""
+    return Found(str(folder), note=f"using version {snapshot.version} of run {snapshot.run}, {source}{more}")
 
 
 def _at_site(results: KeptResults, wanted: Wanted) -> Snapshot:

@@ -37,7 +37,7 @@ class RunSummary:
 
     def add(self, record: SentRecord) -> None:
         """Count one more line."""
-        self.last, self.method, self.epsilon = record.time, record.method, record.epsilon or self.epsilon
+        self.last, self.method, self.epsilon = record.time, record.method or self.method, record.epsilon or self.epsilon
         self.bytes += record.bytes
         self.sent[record.what] += 1
         self.masked += record.masked

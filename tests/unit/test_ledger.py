@@ -11,11 +11,13 @@ import pytest
 import structlog
 
 from quorate.infra.stream import START
+from quorate.orchestrator.reports.site_results import own_scores
 from quorate.schemas.base import digest
 from quorate.schemas.errors import LedgerError, StoreUnavailable
 from quorate.schemas.site_records import SentRecord
 from quorate.workers.data.feature_cache.sqlite_store import SqliteStore
 from quorate.workers.execution import heartbeat
+from quorate.workers.governance.kept_results import KeptResults
 from quorate.workers.governance.ledger import FILE, Ledger
 from tests.support.site_federation import Federation, command, ledger_of, site_in
 from tests.support.worker_bench import Bench
@@ -72,6 +74,16 @@ def test_the_owner_s_commands_load_no_torch(federation):
         "assert not {'torch', 'numpy'} & set(sys.modules)"
     )
     subprocess.run([sys.executable, "-c", program], cwd=federation.root / "north", check=True, capture_output=True)
+
+
+def test_a_private_run_spends_the_budget_and_its_scores_stay_at_the_site(tmp_path):
+    sites = Federation(tmp_path, policy={"epsilon": 8})
+    private = {"method": {"name": "clipped_logistic"}, "privacy": {"epsilon": 5, "unit": "image", "participations": 2}}
+    assert sites.run("first", **private).report.status == "finished"
+    assert "accuracy" not in str([record.content for record in ledger_of(tmp_path / "north")])
+    (own,) = own_scores(KeptResults(tmp_path / "north" / "private"))
+    assert own["version"] == 2 and own["joint"] is not None
+    assert "epsilon 3 of 8 left" in sites.run("second", **private).report.reason
 
 
 def test_without_a_site_the_command_says_where_to_go(tmp_path, monkeypatch):

@@ -1,23 +1,28 @@
 """A site's policy is checked before anything leaves, and its owner approves experiments."""
 
 import json
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
 import pytest
 
-from quorate.infra.stream import START
+from quorate.infra.clock import VirtualClock
+from quorate.infra.stream import START, FileStream
 from quorate.schemas.base import Choice
 from quorate.schemas.class_scores import LabelCounts, Predictions
 from quorate.schemas.errors import ConfigError, Refused
 from quorate.schemas.histograms import Histogram
-from quorate.schemas.messages import ClientResult, TaskFailure, to_loop
+from quorate.schemas.messages import ClientResult, Task, TaskFailure, to_loop
 from quorate.schemas.policy import Policy
 from quorate.schemas.privacy import Protection
 from quorate.workers.execution.resources import Resources
+from quorate.workers.execution.site import Site
 from quorate.workers.governance import refusals
 from quorate.workers.governance.approvals import experiment_hash
+from quorate.workers.governance.gate import Gate
 from quorate.workers.governance.withheld_scores import allowed_part
+from quorate.workers.pipeline import Label, write_update
 from tests.support.site_federation import TOY, command, ledger_of, site_in
 from tests.support.toys import experiment
 from tests.support.worker_bench import Bench
@@ -26,6 +31,10 @@ KEY = "ab" * 32
 ENROLLED = {"public_key": KEY, "tokens": {"north": "cd" * 32}}
 MASKED = {"secure_aggregation": True}
 OTHER_BACKBONE = {"name": "fedmd", "params": {"adapters": {"all": {"backbone": "small"}}}}
+
+
+def per_image(epsilon: float, **more: float) -> dict[str, Any]:
+    return {"method": {"name": "clipped_logistic"}, "privacy": {"epsilon": epsilon, "unit": "image", **more}}
 
 
 def bench_of(folder: Path, keys: dict[str, Any], **changes: Any) -> Bench:
@@ -47,6 +56,10 @@ def task_of(bench: Bench, kind: Any) -> Any:
         ({"policy": {"masks": True}}, {}, "sends only masked updates"),
         ({"policy": {"epsilon": 8}}, {}, "requires differential privacy per image"),
         ({"policy": {"epsilon": 8}}, {"privacy": {"epsilon": 1}}, "requires differential privacy per image"),
+        ({"policy": {"epsilon": 8, "unit": "group"}}, per_image(1), "requires differential privacy per group"),
+        ({"policy": {"epsilon": 8}}, per_image(1, delta=0.01), "allows delta 1e-05 at most"),
+        ({"policy": {"epsilon": 8}}, per_image(9), "epsilon 8 of 8 left, and the run needs 9"),
+        ({"policy": {"epsilon": 8}}, per_image(1) | MASKED, "needs an enrolment"),
         ({"policy": {"per_class": False}}, {"evaluate": {"score": "f1"}}, "leave out evaluate.score"),
         ({"policy": {"approve": True}}, {}, "has not approved experiment"),
         ({"key_holder": ENROLLED}, {}, "sends only masked updates"),
@@ -142,6 +155,42 @@ def test_the_ledger_knows_a_refusal_that_an_older_loop_got_as_a_failure(tmp_path
     bench = bench_of(tmp_path, {"policy": {"masks": True}})
     bench.worker.handle(task_of(bench, "describe").model_dump_json(), "0.5.0")
     assert "refused" not in bench.stream.read("toy", START, 0)[-1].body and ledger_of(tmp_path)[0].what == "refusal"
+
+
+# --- epsilon
+
+
+def admitted(site: Site, task: Task, run: str, **changes: Any) -> Gate:
+    """The gate of a new worker process, in a training task."""
+    gate, task = Gate(site.data, FileStream(site.data.private, VirtualClock())), task.model_copy(update={"run": run})
+    gate.begin(task)
+    gate.admit(task, experiment(**changes))
+    return gate
+
+
+UPDATE = write_update({}, Label("north", 1.0, {}, None, 0))
+
+
+def test_a_run_is_charged_once_and_another_experiment_of_its_name_again(tmp_path):
+    site = site_in(tmp_path, policy={"epsilon": 0.3, "methods": ["logistic"]})
+    task = task_of(Bench(tmp_path, site=site), "train")
+    admitted(site, task, "never trains", **per_image(0.3))
+    for changes in ({}, {}, {"rounds": {"versions": 99}}, {"seed": 1}):
+        admitted(site, task, "first", **per_image(0.1), **changes).upload("key", UPDATE)
+    with pytest.raises(Refused, match=r"epsilon 0\.1 of 0\.3 left, and the run needs 0\.2"):
+        admitted(site, task, "second", **per_image(0.2))
+    admitted(site, task, "second", **per_image(0.1)).upload("key", UPDATE)
+    admitted(site, task, "first", **per_image(0.1)).upload("key", UPDATE)
+    assert "with privacy: 0.3 of 0.3" in command("ledger", "--data", str(tmp_path / "site.yaml")).stdout
+
+
+def test_of_runs_that_were_admitted_at_the_same_time_only_those_that_fit_send_an_update(tmp_path):
+    site = site_in(tmp_path, policy={"epsilon": 8})
+    task = task_of(Bench(tmp_path, site=site), "train")
+    gates = [admitted(site, task, f"run-{i}", **per_image(3)) for i in range(6)]
+    with ThreadPoolExecutor(len(gates)) as pool:
+        errors = [done.exception() for done in [pool.submit(gate.upload, "key", UPDATE) for gate in gates]]
+    assert sum(isinstance(error, Refused) for error in errors) == 4 and len(ledger_of(tmp_path)) == 2
 
 
 # --- counts

@@ -70,12 +70,14 @@ class TaskOutput:
     """What a task produced, for each client and as a whole.
 
     encodes: images encoded besides those of the clients. device: where it trained, evaluated or merged.
+    exact: the results of an evaluation with all their scores, which may not leave a site.
     """
 
     results: tuple[ClientResult, ...] = ()
     outputs: dict[str, BlobRef] = field(default_factory=dict)
     encodes: int = 0
     device: torch.device = device.CPU
+    exact: tuple[ClientResult, ...] = ()
 
 
 class Worker:
@@ -194,7 +196,7 @@ class Worker:
         output = run(task, setting, method) if task.clients else TaskOutput()  # such a task only brings the model
         if self.site is None or task.kind == "train":
             return output
-        keep_result(task, self._resources, output.results)
+        keep_result(task, self._resources, output.exact)
         return replace(output, results=tuple(allowed_part(result, self.site.data.policy) for result in output.results))
 
     def _by_variant(self, task: Task, setting: Setting, method: Method) -> TaskOutput:
@@ -211,19 +213,22 @@ class Worker:
             parts.append(self._clients(task.model_copy(update={"clients": tuple(own)}), its_setting, variant))
         results = {result.client: result for part in parts for result in part.results}
         in_order = tuple(results[slot.client] for slot in task.clients)
-        return replace(parts[0], results=in_order, encodes=sum(part.encodes for part in parts))
+        exact = tuple(result for part in parts for result in part.exact)
+        return replace(parts[0], results=in_order, encodes=sum(part.encodes for part in parts), exact=exact)
 
     def _clients(self, task: Task, setting: Setting, method: Method) -> TaskOutput:
         """Train or evaluate the clients of a task."""
         model = self._resources.model(task.inputs["model"])
         together = len(task.clients) if task.kind == "train" and method.trains_together else 1
         chosen = self._device(setting, method, together * size(model))
+        exact: list[ClientResult] = []
         clients = ClientTask(
-            task, setting.to(chosen), method, on_device(model, chosen), self._resources, self._private, self._blobs
-        )
+            task, setting.to(chosen), method, on_device(model, chosen), self._resources, self._private, self._blobs,
+            keep=exact.extend,
+        )  # fmt: skip
         encodes = clients.encode()
         results = tuple(clients.train() if task.kind == "train" else clients.evaluate())
-        return TaskOutput(results=results, encodes=encodes, device=chosen)
+        return TaskOutput(results=results, encodes=encodes, device=chosen, exact=tuple(exact))
 
     def _device(self, setting: Setting, method: Method, parameters: int) -> torch.device:
         """Where a task works that trains so many bytes of parameters at the same time."""

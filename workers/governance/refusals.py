@@ -104,7 +104,7 @@ def _of_enrolment(enrolment: Enrolment, task: Task, experiment: Experiment) -> I
 def _of_privacy(site: SiteData, experiment: Experiment) -> Iterator[Refused]:
     """A site can only vouch for noise that it adds and accounts for itself, which rules out the unit `client`."""
     policy, privacy = site.policy, experiment.privacy
-    if privacy is None or privacy.model_dump().get("unit") not in ("group", policy.unit):
+    if privacy is None or privacy.unit not in ("group", policy.unit):
         hint = f"set privacy: {{epsilon: ..., unit: {policy.unit}}} in the experiment"
         yield Refused(f"this site's policy requires differential privacy per {policy.unit}", hint=hint)
     elif privacy.delta > policy.delta:
