@@ -17,6 +17,7 @@ from quorate.infra.runtime import CheckedStore, Runtime
 from quorate.orchestrator.engine.loop import Loop
 from quorate.orchestrator.engine.registration import sites_joined_later
 from quorate.orchestrator.engine.startup import Startup
+from quorate.orchestrator.experiment import loader, preflight
 from quorate.orchestrator.experiment.loader import normalised
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.monitoring.broadcast import Broadcast
@@ -62,6 +63,7 @@ def execute(
     *,
     wait_s: float = 0.0,
     patience_s: float = 0.0,
+    reopen: bool = False,
 ) -> Outcome:
     """Start or continue a run, and return its outcome when it has ended. Raises LeaseLost.
 
@@ -69,6 +71,7 @@ def execute(
     KeyboardInterrupt it can be resumed.
 
     wait_s: how long to wait until another loop gives the run up. patience_s: how long a store may be away.
+    reopen: go on although the run has failed for lack of sites, and ask those again that have refused.
     """
     lease = Lease(run, f"{socket.gethostname()}-{os.getpid()}-{os.urandom(4).hex()}", runtime.state)
     backoff, broadcast = Backoff(lease, patience_s), Broadcast(watch)
@@ -79,7 +82,7 @@ def execute(
             try:
                 lease.acquire(wait_s=wait_s)
                 wait_s = 0.0
-                return _run(plan, owned, lease, broadcast)
+                return _run(plan, owned, lease, broadcast, reopen=reopen)
             except TRANSIENT as e:
                 now = runtime.bus.clock.now()
                 facts = {"reason": e.message}
@@ -91,14 +94,16 @@ def execute(
             lease.release()
 
 
-def _run(plan: Plan, runtime: Runtime, lease: Lease, broadcast: Broadcast) -> Outcome:
+def _run(plan: Plan, runtime: Runtime, lease: Lease, broadcast: Broadcast, *, reopen: bool) -> Outcome:
     commits = Commits(lease.run, runtime.blobs)
     plan = replace(plan, experiment=continued(plan.experiment, runtime, lease.run))
     store_experiment(plan.experiment, runtime, lease.run)
+    if reopen and (final := commits.final()) and more_versions.is_resumable(final.status, final.reason):
+        more_versions.reopen(commits, plan.experiment)
     if commits.final() is None:
         require_write_once(runtime, lease.run)
         broadcast.catch_up(_events_so_far(commits))
-        _run_to_end(plan, runtime, commits, lease, broadcast.watch)
+        _run_to_end(plan, runtime, commits, lease, broadcast.watch, reopened=reopen)
     _clean(commits, runtime)
     found = outcome(commits)
     runtime.state.forget(lease.run)  # last of all, because long reads renew the lease, which stores a value
@@ -122,7 +127,7 @@ def continued(experiment: Experiment, runtime: Runtime, run: str) -> Experiment:
 
 
 def store_experiment(experiment: Experiment, runtime: Runtime, run: str) -> None:
-    """Store the experiment with the run. If it only has more versions than the stored one, the run goes on.
+    """Store the experiment with the run. If it extends the stored one, the run goes on with it.
 
     Raises ConfigError if the run was started with another experiment.
     """
@@ -133,11 +138,30 @@ def store_experiment(experiment: Experiment, runtime: Runtime, run: str) -> None
         with contextlib.suppress(BlobExists):
             runtime.blobs.put(key, canonical(experiment), if_absent=True)
     known = stored_experiment(runtime, run)
-    if canonical(known) == canonical(experiment) or canonical(normalised(known)) == canonical(normalised(experiment)):
+    if _is_same(known, experiment):
         return
-    if not more_versions.is_extension(normalised(known), normalised(experiment)):
+    if not is_extension(known, experiment):
         raise ConfigError(f"run {run} exists with another experiment", hint="choose another --name")
-    more_versions.reopen(Commits(run, runtime.blobs), experiment)
+    commits = Commits(run, runtime.blobs)
+    last, final = commits.last(), commits.final()
+    preflight.check_extension(known, loader.plan(experiment), run, last.version if last else 0)
+    if final and final.status == "finished" and experiment.rounds.versions == known.rounds.versions:
+        raise ConfigError(f"run {run} has finished", hint="raise rounds.versions too, or choose another --name")
+    more_versions.reopen(commits, experiment)
+
+
+def continues(known: Experiment, asked: Experiment) -> bool:
+    """Whether a run of the known experiment can go on with the other one. Raises PluginError."""
+    return _is_same(known, asked.continuing(known)) or is_extension(known, asked)
+
+
+def is_extension(known: Experiment, asked: Experiment) -> bool:
+    """Whether the other experiment only has more versions, sites or time than the known one. Raises PluginError."""
+    return more_versions.is_extension(normalised(known), normalised(asked.continuing(known)))
+
+
+def _is_same(known: Experiment, asked: Experiment) -> bool:
+    return canonical(known) == canonical(asked) or canonical(normalised(known)) == canonical(normalised(asked))
 
 
 def require_write_once(runtime: Runtime, run: str) -> None:
@@ -206,7 +230,9 @@ def _best(commits: Commits) -> Version | None:
     return Version(final.best.version, tensors, final.best.assignment)
 
 
-def _run_to_end(plan: Plan, runtime: Runtime, commits: Commits, lease: Lease, watch: Callable[[Event], None]) -> None:
+def _run_to_end(
+    plan: Plan, runtime: Runtime, commits: Commits, lease: Lease, watch: Callable[[Event], None], *, reopened: bool
+) -> None:
     """Start the run or go on with it until it ends, and record how it has ended."""
     start = Startup(plan, runtime, commits, lease, watch)
     journal, reason, loop = start.journal, "", None
@@ -214,16 +240,18 @@ def _run_to_end(plan: Plan, runtime: Runtime, commits: Commits, lease: Lease, wa
     try:
         last = commits.last()
         commit = migrated(last, commits, plan.experiment) if last else start.commit(__version__)
-        extended = more_versions.extended(commit, commits, plan.experiment.rounds.versions)
+        extended = more_versions.extended(commit, commits, plan.experiment)
         loop = Loop(plan, runtime, commits, lease, watch)
         journal = loop.journal
-        loop.load(extended)
+        loop.load(extended, invite_again=last is not None and (reopened or extended is not commit))
         if extended is not commit:
-            journal.record("extended", commit.at, commit.version, versions=plan.experiment.rounds.versions)
+            journal.record("extended", commit.at, commit.version, **_grown(plan.experiment))
         loop.run_to_end()
         reason = loop.state.stopped
     except (Cancelled, RunFailed) as e:
         status, reason = "cancelled" if isinstance(e, Cancelled) else "failed", str(e)
+        if plan.experiment.sites and more_versions.is_resumable(status, reason):
+            reason += "; the run can be resumed"
     at, last = runtime.bus.clock.now(), commits.last()
     number = last.version if last else 0
     best = loop.state.judged().best if loop else None
@@ -231,6 +259,12 @@ def _run_to_end(plan: Plan, runtime: Runtime, commits: Commits, lease: Lease, wa
     journal.record("finished", at, number, status=status, reason=reason, **chosen, **_kept_at_sites(last))
     stored = commits.put_journal(number, journal.events)
     commits.finish(Final(run=commits.run, status=status, reason=reason, version=number, journal=stored, best=best))
+
+
+def _grown(experiment: Experiment) -> dict[str, object]:
+    """For the journal: the values that an extended run has now."""
+    rounds = experiment.rounds.model_dump(include={"deadline_s", "retries", *more_versions.COUNTS})
+    return {"versions": experiment.rounds.versions} | ({"rounds": rounds} if experiment.sites else {})
 
 
 def _kept_at_sites(last: Commit | None) -> dict[str, dict[str, str]]:

@@ -56,6 +56,31 @@ class Resent(DecisionHeader):
     reason: str
 
 
+class Postponed(DecisionHeader):
+    """A site cannot do a task now. The loop sends it again after `delay_s` seconds, as a new attempt."""
+
+    kind: Literal["postponed"] = "postponed"
+    task_id: str
+    attempt: int
+    reason: str
+    delay_s: float = Field(ge=0)
+
+
+class Paused(DecisionHeader):
+    """The next version needs these sites, so the loop waits for their tasks beyond the deadline."""
+
+    kind: Literal["paused"] = "paused"
+    sites: tuple[Name, ...]
+    reason: str
+
+
+class Invited(DecisionHeader):
+    """These sites are asked to take part: they are new, or they have refused before the run was continued."""
+
+    kind: Literal["invited"] = "invited"
+    sites: tuple[Name, ...]
+
+
 class Expired(DecisionHeader):
     """The loop no longer waits for a task. Its result still counts if it arrives while it is admissible."""
 
@@ -109,7 +134,19 @@ class Stopped(DecisionHeader):
 
 
 Decision = Annotated[
-    Asked | Sent | Started | Resent | Expired | Retried | Closed | Refined | Joined | Stopped,
+    Asked
+    | Sent
+    | Started
+    | Resent
+    | Expired
+    | Retried
+    | Closed
+    | Refined
+    | Joined
+    | Stopped
+    | Postponed
+    | Paused
+    | Invited,
     Field(discriminator="kind"),
 ]
 DECISION: TypeAdapter[Decision] = TypeAdapter(Decision)

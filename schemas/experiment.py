@@ -33,6 +33,7 @@ from quorate.schemas.staleness import Sqrt, Staleness
 Probability = Annotated[float, Field(ge=0, lt=1)]
 Seconds = Annotated[float, Field(ge=0, le=31_536_000)]
 """At most a year, so that sums and products stay finite."""
+WEEK_S = 604_800.0
 MAX_CLIENTS_PER_TASK = 1000
 HUB_NAME = r"\w[\w.-]*/[a-zA-Z][\w.-]*(@\S+)?"
 """OWNER/MODEL or OWNER/MODEL@REVISION, but not OpenAI's spelling `ViT-B/32`."""
@@ -238,6 +239,7 @@ class Experiment(Frozen):
     the defaults.
     evaluate: when clients measure the accuracy. simulate: how slow simulated clients are; null is as fast as they are.
     start_s: the deadline of tasks that precede version 0.
+    pause_s: how long a version waits for absent sites that it needs, before `rounds.retries` count.
     device: where clients train: `cpu`; `cuda`, which needs workers with a GPU; or `auto`, each worker's GPU if it has
     one and training there is faster.
     defaults: the release whose defaults hold for unset keys and for the method. A run that goes on keeps its own.
@@ -262,6 +264,7 @@ class Experiment(Frozen):
     simulate: Simulate | None = None
     sites: tuple[TypedName, ...] | None = None
     start_s: Seconds = Field(default=600.0, gt=0)
+    pause_s: Seconds = Field(default=WEEK_S, exclude_if=lambda seconds: seconds == WEEK_S)
     device: Literal["auto", "cpu", "cuda"] = Field(default="auto", exclude_if=lambda device: device == "auto")
     defaults: Release = "0.4"
 
@@ -342,8 +345,9 @@ class Setting(Frozen):
 
     @field_serializer("experiment", mode="wrap")
     def _omit_implied_defaults(self, experiment: Experiment, serialise: SerializerFunctionWrapHandler) -> object:
-        """Workers of release 0.3 do not know the key."""
-        return {key: value for key, value in serialise(experiment).items() if (key, value) != ("defaults", "0.3")}
+        """Workers of release 0.3 do not know `defaults`. No worker needs `pause_s`."""
+        values = serialise(experiment).items()
+        return {key: value for key, value in values if (key, value) != ("defaults", "0.3") and key != "pause_s"}
 
 
 class SiteData(Frozen):

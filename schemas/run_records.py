@@ -185,6 +185,7 @@ class Commit(Frozen):
     assignment: the group of each client. rounds: the open round of each group that still trains.
     seq: the number of training tasks so far. staleness: the number of counted updates by lag.
     revealed: how often a client was in a sum that was unmasked but never committed; it costs privacy budget too.
+    refused: why sites do not take part, whether they have refused or the run has.
     since: only in the store: the version of the complete commit that this one is a difference from; null if it is
     complete itself (quorate.orchestrator.storage.commits).
     """
@@ -215,6 +216,7 @@ class Commit(Frozen):
     selector: dict[str, Any] = {}
     staleness: dict[int, int] = {}
     revealed: dict[Name, int] = Field(default={}, exclude_if=lambda revealed: not revealed)
+    refused: dict[Name, str] = Field(default={}, exclude_if=operator.not_)
     validation: Validation = Field(default=Validation(), exclude_if=lambda validation: validation.last < 0)
     cursor: str
     seq: NonNegativeInt = 0

@@ -17,6 +17,7 @@ from quorate.orchestrator.api.hints import python_hints
 from quorate.orchestrator.api.result import Result
 from quorate.orchestrator.api.starting_message import print_starting
 from quorate.orchestrator.experiment.shipped import shipped
+from quorate.orchestrator.export.result_lookup import Wanted, find_result
 from quorate.orchestrator.formatting import print_error
 from quorate.orchestrator.storage import run_folder
 from quorate.orchestrator.storage.journal import read_journal
@@ -69,7 +70,7 @@ def run(
     *,
     name: str | None = None,
     callback: "Callable[[Progress], object] | None" = None,
-    verbose: bool = True,
+    verbose: int = True,
     **changes: Any,
 ) -> Result:
     """Run an experiment to its end, and return its result, which is also written to `runs/NAME`.
@@ -79,7 +80,7 @@ def run(
     that has finished. Without one, each call is a new run, called like the experiment.
     callback: called with a `Progress` when the run has got further, and about once a second in between. An exception
     that it raises ends the run.
-    verbose: whether to print the progress on stderr.
+    verbose: whether to print the progress on stderr; 2 prints every version and problem.
     changes: replace values of the experiment, e.g. `seed=1`, `method="fedavg"` or `rounds={"versions": 5}`. A dict
     changes only the keys that it has, unless it has a `name`.
 
@@ -94,7 +95,7 @@ def run(
 
     with standard_settings():
         changed = read(experiment, name, changes)
-        report, folder = launcher.launch(changed, name=name, quiet=not verbose, callback=callback)
+        report, folder = launcher.launch(changed, name=name, quiet=not verbose, verbose=verbose == 2, callback=callback)
     if report.status != "finished":
         error = Cancelled if report.status == "cancelled" else RunFailed
         raise error(report.reason or f"run {report.run} was {report.status}", hint=f"see quorate.load({report.run!r})")
@@ -109,19 +110,22 @@ def load(
     weights: str | Path | None = None,
     plugins: Collection[str] = (),
     site: str | Path | None = None,
+    version: int | None = None,
 ) -> Result:
     """The result of an earlier run, by its name or its folder.
 
     group, client: whose model to use, if the run has one per group, or if clients have models of their own.
     weights: the file with the weights of the backbone, if it is not where the run had it. plugins: those from outside
-    Quorate (`package.module:Class`) that may be loaded. site: the site.yaml of the site that keeps the client's model.
+    Quorate (`package.module:Class`) that may be loaded. site: at a site, its site.yaml, if that is not in this folder.
+    version: any stored one, also while the run goes on. What is not in `runs/NAME` is copied to `runs/NAME@VERSION`.
 
     Raises ConfigError if there is no result.
     """
     logs.set_up_library()
-    folder = run_folder.find_folder(os.path.expanduser(str(run)))
     path, kept = (None if file is None else Path(file).expanduser() for file in (weights, site))
-    return Result(folder, group=group, client=client, weights=path, plugins=plugins, site=kept)
+    found = find_result(Wanted(os.path.expanduser(str(run)), version, client=client, site=kept))
+    folder = run_folder.find_folder(found.run)
+    return Result(folder, group=group, client=client, weights=path, plugins=plugins, best=found.best, site=kept)
 
 
 def compare(runs: str | Path | Result | Iterable[str | Path | Result]) -> Comparison:

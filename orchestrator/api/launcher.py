@@ -57,22 +57,21 @@ def launch(
     resume: str | None = None,
     standby: bool = False,
     quiet: bool = False,
+    verbose: bool = False,
     callback: Callable[[Progress], object] | None = None,
+    observer: Callable[[Plan], Watcher] | None = None,
 ) -> tuple[Report, Path]:
     """Run an experiment to its end; the report and the folder of the result.
 
-    standby: wait for the lease of the run to resume as long as it takes. callback: see `Reporter`. Raises Interrupted
-    after a signal, and what the callback raises.
+    resume: the run to continue, with the experiment if there is one. If that is also the `name`, it may be a new run.
+    standby: wait for its lease as long as it takes. verbose: print every version and problem. callback: see `Reporter`.
+    observer: makes one more watcher. Raises Interrupted after a signal, and what the callback raises.
     """
-    environment, interrupts = settings.read(), Interrupts()
-    connected = partial(connect, environment, _local_worker(environment, interrupts), outages.warn_once)
-    runtime = outages.with_retries(connected, environment.patience_s) if experiment is None else connected()
-    runtime = replace(runtime, stream=interrupts.guard(runtime.stream))
-    alone = threading.current_thread() is threading.main_thread()  # two panels would overwrite each other
-    console = Console(stderr=True, quiet=quiet, force_jupyter=False, force_terminal=None if alone else False)
+    environment, interrupts, console = settings.read(), Interrupts(), _console(quiet=quiet)
+    runtime = _connect(environment, interrupts, is_stored=experiment is None)
     with ExitStack() as stack:
-        choose = partial(_choose, runtime, experiment, resume or name, stack, quiet=quiet)
-        experiment, name = outages.with_retries(choose, environment.patience_s)  # the stores exist: they have answered
+        choose = partial(_choose, runtime, experiment, name, resume, stack, quiet=quiet)
+        experiment, name, reopen = outages.with_retries(choose, environment.patience_s)  # the stores have answered
         plan = preflight.checked_plan(experiment, environment)
         _check_locally(plan, name, runtime, environment, console)
         if experiment.secure_aggregation and not runs.exists(runtime, name):
@@ -80,13 +79,29 @@ def launch(
         wait_s = float("inf") if standby else RESUME_WAIT_S if resume else 0.0
         stack.enter_context(_explained(name))
         stack.enter_context(interrupts)
-        display = stack.enter_context(progress_display.ProgressDisplay(experiment, name, console, plan.versions))
+        display = progress_display.ProgressDisplay(experiment, name, console, plan.versions, verbose=verbose)
+        stack.enter_context(display)
         exporters = stack.enter_context(_exporters(plan, name, environment, Commits(name, runtime.blobs)))
         reporter = Reporter(name, plan.versions, callback, interrupts)
         stack.enter_context(encoding_progress.reporting_to(_call_each(display.encoded, reporter.encoded)))
-        watch = _call_each(lambda _: interrupts.check(), display.watch, *exporters, reporter.watch)
-        outcome = runs.execute(plan, runtime, name, watch, wait_s=wait_s, patience_s=environment.patience_s)
+        observers = [observer(plan)] if observer else []
+        watch = _call_each(lambda _: interrupts.check(), display.watch, *exporters, *observers, reporter.watch)
+        outcome = runs.execute(
+            plan, runtime, name, watch, wait_s=wait_s, patience_s=environment.patience_s, reopen=reopen
+        )
     return outcome.report, run_folder.save(outcome, experiment)
+
+
+def _console(*, quiet: bool) -> Console:
+    alone = threading.current_thread() is threading.main_thread()  # two panels would overwrite each other
+    return Console(stderr=True, quiet=quiet, force_jupyter=False, force_terminal=None if alone else False)
+
+
+def _connect(environment: Settings, interrupts: Interrupts, *, is_stored: bool) -> Runtime:
+    """The stores and the bus. is_stored: the run is in them, so they are waited for."""
+    connected = partial(connect, environment, _local_worker(environment, interrupts), outages.warn_once)
+    runtime = outages.with_retries(connected, environment.patience_s) if is_stored else connected()
+    return replace(runtime, stream=interrupts.guard(runtime.stream))
 
 
 def _check_locally(plan: Plan, name: str, runtime: Runtime, environment: Settings, console: Console) -> None:
@@ -100,35 +115,50 @@ def _check_locally(plan: Plan, name: str, runtime: Runtime, environment: Setting
 
 
 def _choose(
-    runtime: Runtime, experiment: Experiment | None, name: str | None, stack: ExitStack, *, quiet: bool
-) -> tuple[Experiment, str]:
-    """The experiment to run, from the store if none is given, and the name of its run.
+    runtime: Runtime,
+    experiment: Experiment | None,
+    name: str | None,
+    resume: str | None,
+    stack: ExitStack,
+    *,
+    quiet: bool,
+) -> tuple[Experiment, str, bool]:
+    """The experiment to run, from the store if none is given; the name of its run; and whether that is reopened.
 
     A new name is reserved until the stack ends.
     """
-    if experiment is not None:
-        if name is None:
-            return experiment, stack.enter_context(run_names.free_name(runtime, experiment.name))
-        chosen, message = run_names.next_attempt(runtime, experiment, valid_run_name(name))
-        experiment = runs.continued(experiment, runtime, chosen)
+    if experiment is None or resume:
+        chosen, message = valid_run_name(resume or name or ""), ""
+    elif name is None:
+        return experiment, stack.enter_context(run_names.free_name(runtime, experiment.name)), False
     else:
-        chosen, message = valid_run_name(name or ""), ""
-        experiment = runs.stored_experiment(runtime, chosen)
-    ending = run_names.ending(runtime, chosen)
-    if ending and run_names.holds(runtime, chosen, experiment):
-        status, _ = ending
-        again = (
-            "; with more rounds.versions it goes on"
-            if status == "finished"
-            else (f"; quorate run EXPERIMENT --name {chosen} tries again")
-        )
-        message = f"run {chosen} has already ended ({status}), so there is nothing to do{again}"
-    elif ending and not runs.exists(runtime, chosen):
-        where, hint = run_folder.FOLDER / chosen, "choose another name, or move the folder away"
-        raise ConfigError(f"{where} holds the result of a run that is not in the store any more", hint=hint)
+        chosen, message = run_names.next_attempt(runtime, experiment, valid_run_name(name))
+    if experiment is None or name is None:
+        stored = runs.stored_experiment(runtime, chosen)
+        experiment = experiment.continuing(stored) if experiment else stored
+    else:
+        experiment = runs.continued(experiment, runtime, chosen)
+    reopen = run_names.can_reopen(runtime, chosen, experiment)
+    message = (
+        f"run {chosen} has failed before, and goes on" if reopen else _ended(runtime, chosen, experiment) or message
+    )
     if message and not quiet:
         print_error(message)
-    return experiment, chosen
+    return experiment, chosen, reopen
+
+
+def _ended(runtime: Runtime, name: str, experiment: Experiment) -> str:
+    """What to say if the run has ended with this experiment; else empty. Raises ConfigError."""
+    ending = run_names.ending(runtime, name)
+    if ending and run_names.holds(runtime, name, experiment):
+        status, _ = ending
+        again = f"quorate run EXPERIMENT --name {name} tries again"
+        hint = "with more rounds.versions it goes on" if status == "finished" else again
+        return f"run {name} has already ended ({status}), so there is nothing to do; {hint}"
+    if ending and not runs.exists(runtime, name):
+        where, hint = run_folder.FOLDER / name, "choose another name, or move the folder away"
+        raise ConfigError(f"{where} holds the result of a run that is not in the store any more", hint=hint)
+    return ""
 
 
 def _call_each(*listeners: Callable[[T], None]) -> Callable[[T], None]:

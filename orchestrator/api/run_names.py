@@ -1,6 +1,7 @@
 """Chooses the name of a run: the one asked for, or with a number if that one is taken or has failed.
 
 A failed run stays as it is, because it shows why it failed. The same command tries again under the next name.
+Only a run that has failed for lack of sites goes on under its own.
 """
 
 import secrets
@@ -11,6 +12,7 @@ from quorate.infra.runtime import Runtime
 from quorate.orchestrator import run as runs
 from quorate.orchestrator.formatting import one_line
 from quorate.orchestrator.storage.commits import Commits
+from quorate.orchestrator.storage.more_versions import is_resumable
 from quorate.orchestrator.storage.run_folder import FOLDER, read_report
 from quorate.schemas.base import canonical
 from quorate.schemas.errors import ConfigError, StoreError
@@ -26,7 +28,7 @@ RESERVED_S = 3600.0
 def free_name(runtime: Runtime, name: str) -> Iterator[str]:
     """The name, with a number if it is taken. Nobody else gets it while the block runs. Raises ConfigError."""
     owner = secrets.token_hex(8)
-    for candidate in _numbered(name):
+    for candidate in numbered(name):
         reservation = f"@{candidate}"  # no run has an @ in its name
         if _is_free(runtime, candidate) and runtime.state.acquire(reservation, owner, RESERVED_S):
             try:
@@ -44,20 +46,22 @@ def next_attempt(runtime: Runtime, experiment: Experiment, name: str) -> tuple[s
     Raises ConfigError.
     """
     failure = ""
-    for candidate in _numbered(name):
+    for candidate in numbered(name):
         status, reason = ending(runtime, candidate) or ("", "")
+        if can_reopen(runtime, candidate, experiment):
+            return candidate, ""
         if status in ("failed", "cancelled"):
             outcome = "failed" if status == "failed" else "was cancelled"
             failure = f"run {candidate} {outcome} before: {reason.removeprefix(f'run {candidate}: ')}"
         elif candidate == name or _is_free(runtime, candidate) or holds(runtime, candidate, experiment):
             return candidate, f"{failure}; trying again as {candidate}" if failure else ""
-    raise AssertionError  # `_numbered` has raised
+    raise AssertionError  # `numbered` has raised
 
 
 def last_attempt(name: str) -> str:
     """The last attempt of a run whose result is in `runs/`, or the name itself."""
     last = name
-    for candidate in _numbered(name):
+    for candidate in numbered(name):
         if not (FOLDER / candidate / "report.json").exists():
             return last
         last = candidate
@@ -67,8 +71,18 @@ def last_attempt(name: str) -> str:
 def ending(runtime: Runtime, name: str) -> tuple[str, str] | None:
     """The final status of a run and its reason, from `runs/` or from the store. None if it has not ended."""
     path = FOLDER / name / "report.json"
-    ended = read_report(path) if path.exists() else Commits(name, runtime.blobs).final()
+    saved = read_report(path) if path.exists() else None
+    may_be_stale = saved and is_resumable(saved.status, saved.reason) and runs.exists(runtime, name)
+    ended = saved if saved and not may_be_stale else Commits(name, runtime.blobs).final()
     return (ended.status, one_line(ended.reason, 500)) if ended else None
+
+
+def can_reopen(runtime: Runtime, name: str, experiment: Experiment) -> bool:
+    """Whether the run has failed for lack of sites, and can go on with this experiment. Raises ConfigError."""
+    final = Commits(name, runtime.blobs).final() if experiment.sites else None
+    if final is None or not is_resumable(final.status, final.reason):
+        return False
+    return runs.continues(runs.stored_experiment(runtime, name), experiment)
 
 
 def holds(runtime: Runtime, name: str, experiment: Experiment) -> bool:
@@ -79,7 +93,8 @@ def holds(runtime: Runtime, name: str, experiment: Experiment) -> bool:
     return canonical(stored) == canonical(experiment.continuing(stored))
 
 
-def _numbered(name: str) -> Iterator[str]:
+def numbered(name: str) -> Iterator[str]:
+    """The name, and then the same with the numbers from 2 on. Raises ConfigError when they are used up."""
     yield name
     for number in range(2, MAX_NUMBER):
         yield f"{name[:58]}-{number}"  # 64 characters at most

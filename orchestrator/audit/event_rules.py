@@ -44,6 +44,7 @@ class History:
     last: the updates in the last version; entered: their weights, by client. counted: the version in which an update
     of (client, base, group) counts. postponed: pending updates that the round now closing does not count.
     voided: clients whose update in this round became void because a merge ended their group.
+    refusing: sites that do not take part.
 
     By group, tried: clients asked since its round was opened or retried; merges: versions at which its model changed.
     """
@@ -57,6 +58,7 @@ class History:
     end: Event | None = None
     clients: set[str] = field(default_factory=set)
     held_out: set[str] = field(default_factory=set)
+    refusing: set[str] = field(default_factory=set)
     bases: dict[Key, int] = field(default_factory=dict)
     fates: dict[Key, str] = field(default_factory=dict)
     numbers: dict[str, Counter[str]] = field(default_factory=lambda: defaultdict(Counter))
@@ -109,14 +111,23 @@ class History:
         self.may_stop = bool(experiment.privacy or experiment.evaluate.patience)
 
     def _extended(self, event: Event) -> None:
-        versions = int(event.facts["versions"])
-        if versions <= self.spec.versions:
+        versions, rounds = int(event.facts["versions"]), event.facts.get("rounds", {})
+        if versions < self.spec.versions or (versions == self.spec.versions and not rounds):
             self.report(f"the run got {versions} versions, but had {self.spec.versions}")
-        self.spec = self.spec.model_copy(update={"versions": versions})
+        for key in sorted(key for key, value in dict(rounds).items() if value < getattr(self.spec, key)):
+            self.report(f"rounds.{key} was lowered")
+        self.spec = self.spec.model_copy(update={"versions": versions, **rounds})
+
+    def _refused(self, event: Event) -> None:
+        self.refusing.add(event.facts["site"])
+
+    def _invited(self, event: Event) -> None:
+        self.refusing -= set(event.facts["sites"])
 
     def _described(self, event: Event) -> None:
         self.clients |= set(event.facts["clients"])
         self.held_out |= set(event.facts["held_out"])
+        self.refusing.discard(event.facts.get("site", ""))
 
     def _asked(self, event: Event) -> None:
         key, base = _key(event), int(event.facts["base"])
@@ -126,6 +137,8 @@ class History:
             self.report(f"{client} was asked twice for {task}")
         if client in self.held_out or client not in self.clients:
             self.report(f"{client} was asked to train, but is {'held out' if client in self.held_out else 'unknown'}")
+        if client in self.refusing:
+            self.report(f"{client} was asked to train, but has refused")
         busy = any(c == client for _, c in self.in_flight)
         if busy or client in self.tried[group] or (client, base, group) in self.admitted:
             self.report(f"{client} was asked for {task}, but was not free")
@@ -292,7 +305,8 @@ def _key(event: Event) -> Key:
 
 
 _RULES: dict[str, Callable[[History, Event], None]] = {
-    "started": History._started, "extended": History._extended,
+    "started": History._started, "extended": History._extended, "refused": History._refused,
+    "invited": History._invited,
     "described": History._described, "joined": History._described, "asked": History._asked,
     "answered": History._answered, "accepted": History._admitted, "late": History._admitted,
     "rejected": History._rejected, "lost": History._lost, "retried": History._retried, "closed": History._closed,

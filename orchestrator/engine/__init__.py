@@ -8,5 +8,6 @@ The start: `startup` asks the sites what data they have and makes version 0; `re
 later. After a crash, or with `--resume`, `Loop.replay` continues from the last commit (`replay`).
 
 What goes wrong: `liveness` notices dead workers. `dispatch` gives up clients that are silent until their deadline.
-`decision_log` decides whether a task is sent again, `round_rule` whether a round is retried.
+`decision_log` decides whether a task is sent again, `round_rule` whether a round is retried. `attendance`
+pauses the run for sites that it needs.
 """

@@ -1,9 +1,10 @@
 """Says which clients a run waits for, and how long at most. The display shows it; the journal does not keep it."""
 
 import time
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 
 from quorate.orchestrator.engine.run_state import RunState
+from quorate.orchestrator.engine.task_state import TaskState
 from quorate.schemas.run_records import Event, OpenTask
 
 NAMED = 8
@@ -33,8 +34,25 @@ def in_round(state: RunState, now: float) -> Event | None:
     return _waiting(who, now, state.version, max(map(state.expires_at, tasks), default=now))
 
 
-def _waiting(who: Sequence[str], now: float, version: int, until: float) -> Event | None:
+def in_pause(tasks: TaskState, now: float) -> Event | None:
+    """The sites for which the run pauses and that are not back yet; None if there are none."""
+    idle = {task.site for task in tasks.open.values() if task.started_at is None or task.task_id in tasks.excuses}
+    who = _with_reasons(tasks, (site for site in tasks.awaited_sites(now) if site in idle), {})
+    return _waiting(who, now, tasks.version, tasks.pause.until, paused=True) if tasks.pause else None
+
+
+def pause_reason(tasks: TaskState, sites: Iterable[str], news: Mapping[str, str]) -> str:
+    """Why a run pauses, e.g. `waiting for south (no answer)`. news: what sites have just said."""
+    return f"waiting for {', '.join(_with_reasons(tasks, sites, news))}"
+
+
+def _with_reasons(tasks: TaskState, sites: Iterable[str], news: Mapping[str, str]) -> list[str]:
+    said = {tasks.open[name].site: reason for name, reason in tasks.excuses.items() if name in tasks.open}
+    return [f"{site} ({news.get(site) or said.get(site) or 'no answer'})" for site in sorted(sites)]
+
+
+def _waiting(who: Sequence[str], now: float, version: int, until: float, **more: bool) -> Event | None:
     if not who:
         return None
-    facts = {"who": who[:NAMED], "more": max(0, len(who) - NAMED), "left_s": max(0.0, until - now)}
+    facts = {"who": who[:NAMED], "more": max(0, len(who) - NAMED), "left_s": max(0.0, until - now), **more}
     return Event(event="waiting", at=now, wall=time.time(), version=version, facts=facts)

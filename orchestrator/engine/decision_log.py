@@ -6,7 +6,13 @@ A replay applies the stored decisions through the same method, and sends nothing
 from collections.abc import Callable, Iterable
 
 from quorate.infra.runtime import Runtime
-from quorate.orchestrator.engine.events import adapters, record_lost, site_facts, site_warnings
+from quorate.orchestrator.engine.events import (
+    adapters,
+    record_lost,
+    record_postponed,
+    site_facts,
+    site_warnings,
+)
 from quorate.orchestrator.engine.increments import warn_of_latecomers
 from quorate.orchestrator.engine.publisher import Publisher
 from quorate.orchestrator.engine.refinement import Refinement
@@ -18,7 +24,10 @@ from quorate.schemas.decisions import (
     Closed,
     Decision,
     Expired,
+    Invited,
     Joined,
+    Paused,
+    Postponed,
     Refined,
     Resent,
     Retried,
@@ -75,7 +84,7 @@ class DecisionLog:
         task = self.state.open.get(task_id)
         if task is None or task.attempt != attempt:
             return
-        if attempt >= ATTEMPTS and task.kind != "describe":  # a late site may join until the run ends
+        if attempt >= ATTEMPTS:
             self.expire(task, f"{reason} ({ATTEMPTS} attempts)")
             return
         self.decide(Resent(version=self.state.version, task_id=task_id, attempt=attempt + 1, reason=reason))
@@ -108,8 +117,9 @@ class DecisionLog:
     def _publish(self, task: OpenTask) -> bool:
         model = None if task.kind == "describe" else self.state.model_blobs[task.base][task.group]
         protected = self.versions.admission.protected
+        is_last = task.base == self.versions.plan.versions or bool(self.state.stopped)
         return self.publisher.send(
-            task, self.state.commit.setting, model, protected.protection() if protected else None
+            task, self.state.commit.setting, model, protected.protection() if protected else None, is_last=is_last
         )
 
     # --- applying
@@ -125,17 +135,15 @@ class DecisionLog:
                 for task_id in decision.task_ids:
                     self.state.mark_started(task_id, at)
             case Resent():
-                self.state.mark_resent(decision, at)
-                facts = {"task": decision.task_id, "attempt": decision.attempt, "reason": decision.reason}
-                self.state.journal.record("resent", at, self.state.version, **facts)
+                self._resend(decision, at)
             case Expired():
                 self._expire(decision, at)
             case Retried():
                 self._retry(decision, at)
             case Stopped():
                 self.state.stopped = decision.reason
-            case Joined():
-                self._join(decision, at)
+            case Joined() | Invited() | Paused() | Postponed():
+                self._apply_to_sites(decision, at)
             case Closed() if self.refinement.is_wanted(decision):
                 self.refinement.begin(decision, at)
             case Closed():
@@ -143,6 +151,27 @@ class DecisionLog:
             case Refined():
                 closed, refined = self.refinement.finish(decision, at)
                 self._commit(closed, at, refined)
+
+    def _apply_to_sites(self, decision: Joined | Invited | Paused | Postponed, at: float) -> None:
+        state = self.state
+        match decision:
+            case Joined():
+                self._join(decision, at)
+            case Invited():
+                for site in decision.sites:
+                    state.invite(site, at)
+                state.journal.record("invited", at, state.version, sites=list(decision.sites))
+            case Paused():
+                state.begin_pause(decision.sites, at, self.versions.plan.experiment.pause_s)
+                state.journal.record("paused", at, state.version, sites=list(decision.sites), reason=decision.reason)
+            case Postponed():
+                record_postponed(state, state.journal, decision, at)
+                state.postpone(decision, at)
+
+    def _resend(self, decision: Resent, at: float) -> None:
+        self.state.mark_resent(decision, at)
+        facts = {"task": decision.task_id, "attempt": decision.attempt, "reason": decision.reason}
+        self.state.journal.record("resent", at, self.state.version, **facts)
 
     def _ask(self, decision: Asked, at: float) -> None:
         state = self.state
@@ -175,7 +204,7 @@ class DecisionLog:
             return  # a stream whose answer was lost may hold an entry twice
         state.finish_task(state.open[decision.task_id])
         if decision.description is None:
-            self.state.journal.record("refused", at, state.version, site=decision.site, reason=decision.refused)
+            state.refuse(decision.site, decision.refused, state.journal, at)
             return
         state.add_site(decision.description)
         self.versions.introduce_clients()
@@ -187,5 +216,8 @@ class DecisionLog:
             self.state.journal.record("warned", at, state.version, reason=reason)
 
     def _commit(self, closed: Closed, at: float, refined: State | None = None) -> None:
+        if pause := self.state.pause:
+            self.state.end_pause()
+            self.state.journal.record("resumed", at, self.state.version, seconds=at - pause.since)
         self.versions.commit(closed, at, refined)
         self.after_commit()

@@ -5,10 +5,11 @@ These are manifests and failures of workers and, in a replay, the decisions made
 
 from quorate.infra.stream import Entry
 from quorate.orchestrator.engine.admission import Admission
+from quorate.orchestrator.engine.attendance import Attendance
 from quorate.orchestrator.engine.decision_log import DecisionLog
 from quorate.orchestrator.engine.events import read
 from quorate.orchestrator.engine.refinement import Refinement
-from quorate.orchestrator.engine.registration import Registration, refusal
+from quorate.orchestrator.engine.registration import Registration, is_refusal, refusal
 from quorate.orchestrator.engine.replay import why_invalid
 from quorate.orchestrator.engine.run_state import RunState
 from quorate.orchestrator.engine.senders import why_foreign, with_own_weights
@@ -29,9 +30,11 @@ class Dispatcher:
         decisions: DecisionLog,
         registration: Registration,
         refinement: Refinement,
+        *,
+        attendance: Attendance,
     ) -> None:
         self.state, self.admission, self.decisions = state, admission, decisions
-        self.registration, self.refinement = registration, refinement
+        self.registration, self.refinement, self.attendance = registration, refinement, attendance
         self.undecided: list[tuple[Manifest | TaskFailure, float]] = []
 
     def dispatch(self, entry: Entry, *, replaying: bool) -> None:
@@ -56,8 +59,9 @@ class Dispatcher:
             self._take_failure(content, at)
 
     def settle(self, now: float) -> None:
-        """Admit the updates that are due, and give up the tasks that are overdue."""
+        """Admit the updates that are due, and give up the tasks that are overdue, unless the run pauses for them."""
         self.admission.release(now)
+        self.attendance.check(now)
         for task_id in self.state.open.due(now):
             task = self.state.open[task_id]
             self.decisions.expire(task, self.state.expiry_reason(task))
@@ -71,7 +75,7 @@ class Dispatcher:
 
     def _needs_decision(self, answer: Manifest | TaskFailure) -> bool:
         """Whether the answer is followed by a decision: a site joins or is refused, or a task is sent again."""
-        is_retried = isinstance(answer, TaskFailure) and answer.code != "client"
+        is_retried = isinstance(answer, TaskFailure) and (answer.code != "client" or answer.pending)
         return is_retried or self.state.awaits_description(answer.task_id)
 
     def _take_manifest(self, manifest: Manifest, at: float) -> None:
@@ -89,14 +93,18 @@ class Dispatcher:
         task = unanswered.get(failure.task_id)
         if task is None or (failure.run, failure.attempt) != (self.state.commit.run, task.attempt):
             return
-        if task.kind == "describe":
+        if failure.pending and task.site:
+            self.attendance.ask_again(task, failure.message, at, pending=True)
+        elif failure.code != "client":
+            self.attendance.ask_again(task, f"{failure.code}: {failure.message}", at)
+        elif task.kind == "describe":
             self.registration.fail(failure)
-        elif failure.code == "client" and task.kind == "merge":
+        elif task.kind == "merge":
             self.refinement.fail(task, failure.message)
-        elif failure.code == "client":
-            self.admission.fail_task(task, at, refusal(failure.message), unreadable=failure.unreadable)
         else:
-            self.decisions.resend(failure.task_id, failure.attempt, f"{failure.code}: {failure.message}")
+            if task.site and is_refusal(failure, task.site):
+                self.state.refuse(task.site, failure.message, self.state.journal, at)
+            self.admission.fail_task(task, at, refusal(failure.message), unreadable=failure.unreadable)
 
     def _replay(self, decision: Decision, at: float) -> None:
         """Apply a decision made before the restart, unless the commit already contains it or it is invalid."""

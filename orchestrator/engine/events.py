@@ -7,11 +7,12 @@ from pydantic import ValidationError
 
 from quorate.infra.stream import REFUSED, Entry
 from quorate.orchestrator.engine.run_state import RunState
+from quorate.orchestrator.engine.task_state import TaskState
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.experiment.starting_model import split_warnings
 from quorate.orchestrator.privacy.budget import group_epsilon
 from quorate.orchestrator.storage.journal import Journal
-from quorate.schemas.decisions import Decision, read_entry
+from quorate.schemas.decisions import Decision, Postponed, read_entry
 from quorate.schemas.messages import Description, Manifest, TaskFailure
 from quorate.schemas.run_records import OpenTask
 from quorate.workers.method import Method
@@ -42,6 +43,13 @@ def record_lost(state: RunState, task: OpenTask, at: float, reason: str, clients
     event = "lost" if task.kind == "train" else "unevaluated"
     for client in task.clients if clients is None else clients:
         state.journal.record(event, at, state.version, client, task=task.task_id, base=task.base, reason=reason)
+
+
+def record_postponed(tasks: TaskState, journal: Journal, decision: Postponed, at: float) -> None:
+    """Record why a site cannot do a task now, only the first time."""
+    if decision.task_id in tasks.open and decision.task_id not in tasks.excuses:
+        facts = {"site": tasks.open[decision.task_id].site, "task": decision.task_id, "reason": decision.reason}
+        journal.record("postponed", at, tasks.version, **facts)
 
 
 def adapters(method: Method, clients: Iterable[str]) -> dict[str, dict[str, str]]:

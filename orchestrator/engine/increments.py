@@ -37,7 +37,7 @@ def end_joint_start(state: RunState, at: float) -> None:
     for a in state.revoke_accepted():
         facts = {"task": a.task_id, "base": a.base, "group": a.group, "bytes": 0, **TOO_LATE.model_dump()}
         state.journal.record("rejected", at, state.version, a.client, **facts)
-    warn_of_latecomers(state, state.roster.sites, at)
+    warn_of_latecomers(state, _of_willing_sites(state), at)
 
 
 def warn_of_latecomers(state: RunState, clients: Iterable[str], at: float) -> None:
@@ -52,12 +52,17 @@ def warn_of_latecomers(state: RunState, clients: Iterable[str], at: float) -> No
 
 def warn_of_unheard(state: RunState, at: float) -> None:
     """Record a warning if the last version lacks the images of some clients."""
-    if missing := sorted(state.roster.sites.keys() - state.private.keys()):
+    if missing := sorted(_of_willing_sites(state) - state.private.keys()):
         reason = (
             f"no update of {_named(missing)} was counted, so the model has not learned from their images (raise "
             "rounds.in_flight and rounds.quorum)"
         )
         state.journal.record("warned", at, state.version, reason=reason)
+
+
+def _of_willing_sites(state: RunState) -> set[str]:
+    """The clients that train, without those whose site has said why it does not."""
+    return {client for client, site in state.roster.sites.items() if site not in state.refused}
 
 
 def _named(clients: list[str]) -> str:

@@ -16,6 +16,7 @@ from quorate.infra.stream import START, Entry
 from quorate.orchestrator.engine import awaited_clients, round_rule, validation
 from quorate.orchestrator.engine.admission import Admission
 from quorate.orchestrator.engine.aggregation import Aggregation
+from quorate.orchestrator.engine.attendance import Attendance
 from quorate.orchestrator.engine.decision_log import DecisionLog
 from quorate.orchestrator.engine.dispatch import Dispatcher
 from quorate.orchestrator.engine.liveness import LivenessMonitor
@@ -60,13 +61,19 @@ class Loop:
             instant=self.virtual, after_commit=self._clean_up,
         )  # fmt: skip
         self.scheduler = Scheduler(plan, state, self.decisions, self.clock, simulator)
-        self.registration = Registration(state, self.decisions, runtime.blobs, plan.experiment.start_s)
-        self.dispatcher = Dispatcher(state, self.admission, self.decisions, self.registration, self.refinement)
+        self.attendance = Attendance(plan, state, self.decisions)
+        registration = Registration(state, self.decisions, runtime.blobs)
+        self.dispatcher = Dispatcher(
+            state, self.admission, self.decisions, registration, self.refinement, attendance=self.attendance
+        )
         self.liveness = LivenessMonitor(self.run, runtime.state, runtime.bus, simulator)
 
-    def load(self, commit: Commit) -> None:
-        """Load the state of a commit. The next step replays what was decided after it."""
-        self.replayed = False
+    def load(self, commit: Commit, *, invite_again: bool = False) -> None:
+        """Load the state of a commit. The next step replays what was decided after it.
+
+        invite_again: then ask the sites that have refused.
+        """
+        self.replayed, self.invite_again = False, invite_again
         self.versions.load(commit)
         self.simulator.start_at(commit.began)
         self.dispatcher.undecided.clear()
@@ -117,8 +124,8 @@ class Loop:
                 self._renew_lease()
         self.dispatcher.settle(self.clock.now())
         self.dispatcher.decide_replayed()
-        self.registration.follow_up(self.clock.now())
-        self.decisions.send(self.state.unsent())
+        self.attendance.invite(again=self.invite_again)
+        self.decisions.send(self.state.unsent(self.clock.now()))
         self.replayed = True
 
     @contextmanager
@@ -155,6 +162,7 @@ class Loop:
             return self.decisions.decide(decision)
         if reason := self._why_stop():
             return self._stop(reason)
+        self.attendance.require_floor()
         waits = [self.state.open.next_due()] if self.state.closing else []
         for group in self._groups_that_go_on():
             until = self._act(group)
@@ -209,6 +217,8 @@ class Loop:
                 return verdict.until
             case round_rule.Close():
                 self.decisions.close(group)
+            case round_rule.Retry() if until := self.attendance.pause_end(group, self.clock.now()):
+                return until
             case round_rule.Retry() if not progress.in_flight and self.state.free_slots() <= 0:
                 return progress.next_expiry  # other groups hold every slot, so no client of this one could be asked
             case round_rule.Retry() if self.state.rounds[group].retries >= self.spec.retries:
@@ -223,6 +233,7 @@ class Loop:
         """Wait for messages, at most until then; handle them, and give up the tasks that are overdue."""
         if self.lease.renewal_due():
             self._check_health()
+        until = min(until, self.attendance.send_postponed(self.clock.now()))
         wake = min(until, self.state.held.next_due(), inf if self.virtual else self.clock.now() + RENEW_EVERY_S)
         for entry in self.runtime.stream.read(self.run, self.state.cursor, wake):
             self._take(entry)
@@ -242,16 +253,16 @@ class Loop:
     def _check_health(self) -> None:
         """Renew the lease, send what the bus did not take, and check which workers are alive."""
         self._renew_lease()
-        self.decisions.send(self.state.unsent())
+        self.decisions.send(self.state.unsent(self.clock.now()))
         if self.virtual:
             return
-        started, lost = self.liveness.check(self.state.unanswered(), self.clock.now())
+        now = self.clock.now()
+        started, lost = self.liveness.check(self.state.unanswered(), now)
         if started:
             self.decisions.decide(Started(version=self.state.version, task_ids=tuple(task.task_id for task in started)))
         for task, reason in lost:
-            self.decisions.resend(task.task_id, task.attempt, reason)
-        self.registration.follow_up(self.clock.now())
-        self.journal.announce(awaited_clients.in_round(self.state, self.clock.now()))
+            self.attendance.ask_again(task, reason, now)
+        self.journal.announce(awaited_clients.in_pause(self.state, now) or awaited_clients.in_round(self.state, now))
 
     # --- housekeeping
 

@@ -13,7 +13,7 @@ from quorate.orchestrator.storage.cleanup import discard
 from quorate.orchestrator.storage.commits import put_once
 from quorate.schemas.base import digest
 from quorate.schemas.errors import BusError
-from quorate.schemas.experiment import Experiment
+from quorate.schemas.experiment import WEEK_S, Experiment
 from quorate.schemas.messages import (
     OWN,
     STARTING,
@@ -44,11 +44,20 @@ class Publisher:
     documents: set[str] = field(default_factory=set)
 
     def send(
-        self, task: OpenTask, setting: BlobRef, model: BlobRef | None, protection: Protection | None = None
+        self,
+        task: OpenTask,
+        setting: BlobRef,
+        model: BlobRef | None,
+        protection: Protection | None = None,
+        *,
+        is_last: bool = False,
     ) -> bool:
-        """Publish a task. Returns False if it may not have arrived: then send it again. Raises BlobError."""
-        message = self.message(task, setting, model)
-        if protection and task.kind == "train":
+        """Publish a task. Returns False if it may not have arrived: then send it again. Raises BlobError.
+
+        is_last: the run has its last version.
+        """
+        message = self.message(task, setting, model, is_last=is_last)
+        if protection and task.kind in ("train", "describe"):
             message = message.model_copy(update={"protection": protection})
         text = message.model_dump_json().encode()
         try:
@@ -76,12 +85,13 @@ class Publisher:
         discard(self.blobs, gone)
         self.documents.difference_update(gone)
 
-    def message(self, task: OpenTask, setting: BlobRef, model: BlobRef | None) -> Task:
+    def message(self, task: OpenTask, setting: BlobRef, model: BlobRef | None, *, is_last: bool = False) -> Task:
         """The task with grants that are valid until it must be done, even if it is begun as late as possible.
 
-        The grant of the setting ends earlier: when the loop stops waiting for a task that no worker has begun.
+        The grant of the setting ends earlier: when the loop stops waiting for a task that no worker has begun. The last
+        evaluation brings a site its model, so it can be done for a week, which is the longest that S3 grants.
         """
-        begun = self._ttl(task.kind)
+        begun = WEEK_S if is_last and task.site and task.kind == "evaluate" else self._ttl(task.kind)
         ttl = begun if task.kind in STARTING else begun + self.experiment.rounds.deadline_s
         inputs = {"model": model} | task.inputs
         return Task(

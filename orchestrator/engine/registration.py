@@ -17,26 +17,25 @@ from quorate.orchestrator.engine.decision_log import DecisionLog
 from quorate.orchestrator.engine.events import site_facts
 from quorate.orchestrator.engine.run_state import RunState
 from quorate.orchestrator.storage import keys
-from quorate.schemas.decisions import Joined
+from quorate.schemas.decisions import Joined, Postponed
 from quorate.schemas.errors import BlobCorrupt, BlobMissing
 from quorate.schemas.experiment import Setting
 from quorate.schemas.messages import BlobRef, Description, Manifest, TaskFailure
 from quorate.schemas.names import alike, difference, reading, unknown_names
 from quorate.schemas.run_records import Commit, Event, OpenTask
 
-PAUSE_S = 5.0
-"""The pause before a site that failed is asked again. A silent one is asked again when its grants expire."""
+PAUSE_S, LONGEST_PAUSE_S = 5.0, 30.0
+"""The pause before a site that is not ready is asked again, by which each further one is longer; and the longest."""
+
+EARLIER_REFUSALS = ("this site sends only ", "this site needs sums of ", "this site is enrolled with ", "the run uses ")
+"""How the messages begin with which sites up to release 0.5 refuse every task of a kind."""
 
 
 class Registration:
-    """The sites that join one run after version 0. renew_s: how long the grants of a describe task are valid.
+    """The sites that join one run after version 0."""
 
-    failed: tasks that a site could not do, with the attempt.
-    """
-
-    def __init__(self, state: RunState, decisions: DecisionLog, blobs: BlobStore, renew_s: float) -> None:
-        self.state, self.decisions, self.blobs, self.renew_s = state, decisions, blobs, renew_s
-        self.failed: set[tuple[str, int]] = set()
+    def __init__(self, state: RunState, decisions: DecisionLog, blobs: BlobStore) -> None:
+        self.state, self.decisions, self.blobs = state, decisions, blobs
 
     def receive(self, manifest: Manifest) -> None:
         """Handle the answer of a late site: it joins, or is refused."""
@@ -46,17 +45,8 @@ class Registration:
         self._join(task, None if refused or isinstance(found, str) else found, refused)
 
     def fail(self, failure: TaskFailure) -> None:
-        """Refuse a site that says it cannot take part, or note to ask it again after a pause."""
-        if failure.code == "client":
-            self._join(self.state.open[failure.task_id], None, refusal(failure.message))
-        else:
-            self.failed.add((failure.task_id, failure.attempt))
-
-    def follow_up(self, now: float) -> None:
-        """Repeat the task of each site that failed or whose grants have expired."""
-        for task in [task for task in self.state.open.values() if task.kind == "describe"]:
-            if now >= task.asked_at + (PAUSE_S if (task.task_id, task.attempt) in self.failed else self.renew_s):
-                self.decisions.resend(task.task_id, task.attempt, "asked anew")
+        """Refuse a site that says it cannot take part."""
+        self._join(self.state.open[failure.task_id], None, refusal(failure.message))
 
     def _join(self, task: OpenTask, found: Description | None, refused: str) -> None:
         site, version = task.site or "pool", self.state.version
@@ -99,10 +89,28 @@ def received(blobs: BlobStore, run: str, task: OpenTask, manifest: Manifest) -> 
     blob = manifest.outputs.get("description")
     if blob is None or manifest.run != run or not keys.is_output(blob, run, task):
         return "no description under a key that was granted"
+    return read_description(blobs, task, blob)
+
+
+def read_description(blobs: BlobStore, task: OpenTask, blob: BlobRef) -> Description | str:
+    """The description that a site has uploaded for a task, or what is wrong with it."""
     found = _read(blobs, blob, LARGEST if task.site else LARGEST_OF_POOL)
     if isinstance(found, str):
         return f"an unreadable description: {found}"
     return found if found.site == task.site else f"it described itself as {found.site or 'the pool'}"
+
+
+def postponed(task: OpenTask, version: int, reason: str) -> Postponed:
+    """The decision to ask a site again after a pause."""
+    delay_s = min(PAUSE_S * task.attempt, LONGEST_PAUSE_S)
+    return Postponed(
+        version=version, task_id=task.task_id, attempt=task.attempt + 1, reason=reason[:500], delay_s=delay_s
+    )
+
+
+def is_refusal(failure: TaskFailure, site: str) -> bool:
+    """Whether a site says with a final failure that it does not work for this run."""
+    return failure.refused or failure.message.startswith((*EARLIER_REFUSALS, f"site.yaml has no token for {site} "))
 
 
 def refusal(message: str) -> str:
@@ -122,7 +130,7 @@ def objection(
     if fingerprint is not None and found.fingerprint != fingerprint:
         return "its backbone is not that of the run"
     if unknown := unknown_names(found.classes, found.classes if classes is None else classes):
-        return f"the run has no class {unknown[0][:80]!r}"
+        return f"the run has no class {unknown[0][:80]!r} (a new run can have it: see start_from and model.classes)"
     if clash := alike(found.classes):
         return "its classes {!r} and {!r} differ in {} only".format(*clash, difference(*clash))
     if twice := sorted(taken & set(names)) or sorted(found.clients.keys() & found.held_out.keys()):

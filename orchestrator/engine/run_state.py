@@ -64,7 +64,8 @@ class RunState(TaskState):
         self.commit, self.cursor, self.model = commit, commit.cursor, model
         self.model_blobs, self.latest, self.to_delete = dict(commit.models), dict(commit.table), set()
         self.version, self.seq, self.validation, self.stopped = commit.version, commit.seq, commit.validation, ""
-        self.revealed = dict(commit.revealed)
+        self.revealed, self.refused, self.pause = dict(commit.revealed), dict(commit.refused), None
+        self.excuses = {}
         self.closing = {refining.group: refining for refining in commit.refining}
         self.roster = groups.Roster.of(commit.descriptions, commit.assignment, models)
         self.rounds = {group: commit.rounds.get(group, fresh) for group in models}
@@ -83,6 +84,7 @@ class RunState(TaskState):
             "seen": tuple(sorted(self.seen)), "ledger": self.ledger, "private": self.private,
             "staleness": self.staleness, "accepted": tuple(self.accepted.values()),
             "refining": tuple(self.closing.values()), "validation": self.judged(), "revealed": self.revealed,
+            "refused": self.refused,
         }  # fmt: skip
 
     # --- questions
@@ -93,20 +95,35 @@ class RunState(TaskState):
         They have no open task, were not asked since the round was opened or retried (so a client whose updates are
         rejected is not asked forever), and have not counted for this base.
         """
-        current, clients = self.rounds[group], self.roster.members.get(group, [])
+        current, clients = self.rounds[group], self.willing_clients(group)
         counted = (client for client, base, of in self.seen if (base, of) == (current.base, group))
         taken = {*self.training_clients(), *current.tried, *counted}
         if self.once_per_version:
             taken |= self.accepted_clients()
         if self.max_updates:
             taken.update(filter(self.is_exhausted, clients))
-        if self.joint_start:
-            taken.update(filter(self.has_missed_start, clients))
         return [client for client in clients if client not in taken]
+
+    def willing_clients(self, group: str = ALL) -> list[str]:
+        """Clients of the group that train, without those whose site refuses and those that have missed the start."""
+        clients = self.roster.members.get(group, [])
+        if not self.refused and not self.joint_start:
+            return clients
+        return [c for c in clients if self.roster.sites[c] not in self.refused and not self.has_missed_start(c)]
+
+    def fewest_clients(self, group: str = ALL) -> int:
+        """Of how many clients the round needs updates, even if fewer could be asked."""
+        if self.joint_start and not self.version and self.rounds[group].retries < self.spec.retries:
+            return max(self.least, len(self.willing_clients(group)))
+        return max(self.least, self.round_numbers(group).floor) if self.refused else self.least
 
     def has_missed_start(self, client: str) -> bool:
         """Whether a client may not train, because it has no update in version 1."""
         return self.joint_start and self.version > 0 and client not in self.private
+
+    def known_sites(self) -> set[str | None]:
+        """Sites that have described their data, or are asked to."""
+        return {d.site for d in self.commit.descriptions} | {task.site for task in self.open.values()}
 
     def accepted_clients(self) -> set[str]:
         """Clients with an update that waits for its version."""
@@ -124,15 +141,13 @@ class RunState(TaskState):
     def progress(self, group: str = ALL) -> Progress:
         """The numbers that the round rule asks for."""
         current, accepted = self.rounds[group], [a for a in self.accepted.values() if a.group == group]
-        needs_all = self.joint_start and not self.version and current.retries < self.spec.retries
-        least = max(self.least, len(self.roster.sites)) if needs_all else self.least
         return Progress(
             accepted_at=tuple(sorted([a.at for a in accepted])),
             asked=current.asked,
             in_flight=self.clients_in_flight(group),
             opened_at=current.opened_at,
             next_expiry=self.open.next_due(),
-            clients_needed=max(0, least - len({a.client for a in accepted})),
+            clients_needed=max(0, self.fewest_clients(group) - len({a.client for a in accepted})),
         )
 
     def judged(self) -> Validation:
@@ -165,10 +180,11 @@ class RunState(TaskState):
     # --- decisions
 
     def add_tasks(self, decision: Asked, at: float, *, instant: bool) -> None:
-        """Add the tasks of a decision. instant: they run as soon as they are sent, so their deadline begins now."""
+        """Add the tasks of a decision. instant: those of the pool run when they are sent, so they begin now."""
         busy = {task.group for task in self.training_tasks()}
         for task in decision.tasks:
-            self.open[task.task_id] = task.model_copy(update={"started_at": at}) if instant else task
+            begins = instant and task.site is None
+            self.open[task.task_id] = task.model_copy(update={"started_at": at}) if begins else task
         if decision.tasks and decision.tasks[0].kind != "train":
             return  # evaluations are not numbered: they must not change what is drawn for training
         current, clients = self.rounds[decision.group], tuple(c for task in decision.tasks for c in task.clients)
@@ -268,6 +284,13 @@ class RunState(TaskState):
             self.count((a.client,), rejected=1, late=-1)
             del self.private[a.client]
         return revoked
+
+    def invite(self, site: str, at: float) -> None:
+        """Let a site take part again. One that has not described its data is asked to."""
+        self.refused.pop(site, None)
+        if site not in self.known_sites():
+            name = f"v{self.version}-invite-{site}"
+            self.open[name] = OpenTask(task_id=name, kind="describe", base=0, clients=(), site=site, asked_at=at)
 
     def add_site(self, found: Description) -> None:
         """Let the clients of a site that joined after version 0 take part."""

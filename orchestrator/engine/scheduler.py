@@ -17,7 +17,7 @@ from quorate.orchestrator.simulation.simulator import Simulator
 from quorate.schemas.base import derive
 from quorate.schemas.errors import QuorumError
 from quorate.schemas.experiment import Rounds
-from quorate.schemas.messages import ALL, BlobRef
+from quorate.schemas.messages import ALL, OVERDUE, BlobRef
 from quorate.schemas.run_records import Commit, LedgerEntry, OpenTask
 
 NAMED = 8
@@ -61,12 +61,18 @@ class Scheduler:
         return spec.model_copy(update={"deadline_s": spec.deadline_s * scale}) if only_dropouts else spec
 
     def evaluate(self) -> None:
-        """Ask for an evaluation of the current version, if it is due and not asked yet. The run goes on meanwhile."""
+        """Ask for an evaluation of the current version, if it is due and not asked yet. The run goes on meanwhile.
+
+        Sites get the last version even if they do not evaluate it.
+        """
         wanted = (self.state.version, len(self.state.commit.descriptions))  # a late site is evaluated too
-        if wanted == self.evaluated or not self._evaluates(self.state.version):
+        is_due = self._evaluates(self.state.version)
+        if wanted == self.evaluated or not (is_due or (self.plan.experiment.sites and self._is_last())):
             return
         self.evaluated = wanted
         tasks = evaluation_tasks(self.state, self.state.commit, self.clock.now())
+        if not is_due:
+            tasks = tuple(task.model_copy(update={"clients": (), "private": {}}) for task in tasks)
         if new := tuple(t for t in tasks if not self.state.knows(t.task_id)):
             self.decisions.ask(new)
 
@@ -76,11 +82,14 @@ class Scheduler:
         ledger = {c: entry for c, entry in sorted(self.state.ledger.items()) if self.state.group_of(c) == group}
         asked = [f"{client} ({_outcomes(entry)})" for client, entry in ledger.items()]
         more = f" and {len(asked) - NAMED} more" if len(asked) > NAMED else ""
+        why = self._why(ledger)
+        has_hint = why.endswith(")") and not why.endswith(" attempts)") and OVERDUE not in why
+        hint = "lower rounds.floor, raise rounds.deadline_s, or see in the ledger which clients are lost"
         return QuorumError(
             f"version {version} of run {run} got {_got(self.state.progress(group), spec.floor)}, at least {spec.floor} "
             f"are needed, and asking {spec.retries} times more did not help; "
-            f"asked so far: {', '.join(asked[:NAMED]) or 'nobody, because none was present'}{more}{self._why(ledger)}",
-            hint="lower rounds.floor, raise rounds.deadline_s, or see in the ledger which clients are lost",
+            f"asked so far: {', '.join(asked[:NAMED]) or 'nobody, because none was present'}{more}{why}",
+            hint="" if has_hint else hint,
         )
 
     def _why(self, clients: Collection[str]) -> str:
@@ -94,8 +103,11 @@ class Scheduler:
         return f"; the reason most often given: {reasons.most_common(1)[0][0][:300]}" if reasons else ""
 
     def _evaluates(self, version: int) -> bool:
-        spec, last = self.plan.experiment.evaluate, version == self.plan.versions or bool(self.state.stopped)
-        return version == 0 or (last and spec.final) or bool(spec.every and version % spec.every == 0)
+        spec = self.plan.experiment.evaluate
+        return version == 0 or (self._is_last() and spec.final) or bool(spec.every and version % spec.every == 0)
+
+    def _is_last(self) -> bool:
+        return self.state.version == self.plan.versions or bool(self.state.stopped)
 
     def _away(self) -> dict[str, float]:
         return self.simulator.away(self.state.roster.sites, self.clock.now())
@@ -160,6 +172,7 @@ def evaluation_tasks(state: RunState, commit: Commit, now: float) -> tuple[OpenT
     return tuple(
         _evaluation(state, d.site, group, [c for c in (*d.clients, *d.held_out) if state.group_of(c) == group], now)
         for d in commit.descriptions
+        if d.site not in state.refused
         for group in sorted({state.group_of(c) for c in (*d.clients, *d.held_out)})
     )
 

@@ -3,36 +3,36 @@
 A run that has a version already continues with a replay instead (engine.replay).
 """
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import contextmanager
-from functools import cached_property
+from functools import cached_property, partial
 
 import torch
 
 from quorate.infra.clock import VirtualClock
 from quorate.infra.runtime import Runtime
-from quorate.infra.stream import START
-from quorate.orchestrator.engine import awaited_clients
 from quorate.orchestrator.engine.encoding import encode_images
-from quorate.orchestrator.engine.events import adapters, read, site_warnings
+from quorate.orchestrator.engine.events import adapters, site_warnings
 from quorate.orchestrator.engine.liveness import LivenessMonitor
-from quorate.orchestrator.engine.publisher import OUTPUTS, Publisher
-from quorate.orchestrator.engine.registration import check_descriptions, classes_of, received, refusal
-from quorate.orchestrator.engine.senders import why_foreign
-from quorate.orchestrator.engine.task_state import ATTEMPTS, TaskState
+from quorate.orchestrator.engine.registration import (
+    CheckedDescriptions,
+    check_descriptions,
+    classes_of,
+    read_description,
+)
+from quorate.orchestrator.engine.startup_tasks import StartupTasks
 from quorate.orchestrator.experiment import starting_model
 from quorate.orchestrator.experiment.plan import Plan
+from quorate.orchestrator.experiment.preflight import needs_all_sites
 from quorate.orchestrator.experiment.privacy_rules import privacy_warnings
 from quorate.orchestrator.simulation.simulator import Simulator
-from quorate.orchestrator.storage import keys
 from quorate.orchestrator.storage.commits import Commits
 from quorate.orchestrator.storage.journal import Journal
-from quorate.orchestrator.storage.lease import RENEW_EVERY_S, Lease
+from quorate.orchestrator.storage.lease import Lease
 from quorate.schemas.base import canonical
-from quorate.schemas.decisions import Resent
 from quorate.schemas.errors import BlobCorrupt, BlobExists, BlobMissing, CodecError, ConfigError, RunFailed
 from quorate.schemas.experiment import Setting
-from quorate.schemas.messages import ALL, BlobRef, Description, Manifest, TaskFailure
+from quorate.schemas.messages import ALL, BlobRef, Description, Manifest
 from quorate.schemas.objective import FEWEST_CLASSES
 from quorate.schemas.run_records import Commit, Event, OpenTask
 from quorate.schemas.splits import EarlierRun
@@ -64,6 +64,7 @@ class Startup:
         liveness = LivenessMonitor(self.run, runtime.state, runtime.bus, self.simulator)
         self.tasks = StartupTasks(plan, runtime, lease, liveness, self.journal)
         self.missing: tuple[OpenTask, ...] = ()
+        self.answers: dict[str, Description | str] = {}
 
     def commit(self, code_version: str) -> Commit:
         """Make and commit version 0. Raises RunFailed if no site answers, or their answers do not fit together."""
@@ -87,13 +88,14 @@ class Startup:
         ref = self.commits.put_setting(canonical(setting))
         state = self.start_from(self.init(ref, descriptions), setting)
         if self.plan.backbone.is_slow and not self.virtual:
-            encode_images(descriptions, lambda tasks: self.tasks.ask(tasks, ref), self.clock)
+            needs = partial(self._needs, descriptions)
+            encode_images(descriptions, lambda tasks: self.tasks.ask(tasks, ref, needs=needs), self.clock)
         models = {group: self.commits.put_model(0, tensors) for group, tensors in state.tensors.items()}
         self.lease.renew(0)  # so that a store without this value is one that was emptied
         commit = Commit(
             run=self.run, version=0, at=self.clock.now(), began=self.clock.now(), setting=ref,
             descriptions=descriptions, open=self.missing, models={0: models}, assignment=dict(state.assignment),
-            cursor=self.tasks.cursor, selector=self.plan.selector.dump(),
+            cursor=self.tasks.cursor, selector=self.plan.selector.dump(), refused=self.tasks.refused,
             journal=self.commits.put_journal(0, self.journal.events),
         )  # fmt: skip
         try:
@@ -102,22 +104,26 @@ class Startup:
             return self.commits.last() or commit
 
     def describe(self) -> tuple[Description, ...]:
-        """What data the sites have. Those that do not answer within `start_s` are left out, and may join later.
+        """What data the sites have. Those that do not answer in time, and are not needed, may join later.
 
         Raises RunFailed if fewer than `floor` clients would train.
         """
         setting = self.commits.put_setting(canonical(Setting(experiment=self.plan.experiment, earlier=self._earlier)))
         sites: tuple[str | None, ...] = self.plan.experiment.sites or (None,)
         asked = sorted((self._task("describe", site) for site in sites), key=lambda task: task.task_id)
-        answers = self.tasks.ask(asked, setting)
-        descriptions = {t.site or "the pool": self._read(t, answers[t.task_id]) for t in asked if t.task_id in answers}
-        found = check_descriptions(descriptions, self.plan.experiment.model.classes)
+        self.tasks.ask(
+            asked,
+            setting,
+            needs=lambda absent: self._needs(self._described(asked).fitting, absent),
+            has_plenty=lambda: self._has_quorum(self._described(asked).fitting),
+        )
+        found = self._described(asked)
         later = [*self.tasks.open.values(), *self.tasks.expired.values()]
         self.missing = tuple(t.model_copy(update={"started_at": None, "sent": False}) for t in later)
-        clients = [c for d in found.fitting for c, split in d.clients.items() if split.train]
-        if len(clients) >= max(1, self.plan.experiment.rounds.floor):
+        clients = _training_clients(found.fitting)
+        if clients >= max(1, self.plan.experiment.rounds.floor):
             for site, reason in found.refused.items():
-                self.journal.record("refused", self.clock.now(), 0, site=site, reason=reason)
+                self.tasks.refuse(site, reason, self.journal, self.clock.now())
             return tuple(found.fitting)
         reasons = [f"{site} cannot take part: {reason}" for site, reason in found.refused.items()]
         reasons += self.tasks.given_up
@@ -131,6 +137,33 @@ class Startup:
         if not clients:
             raise RunFailed(f"run {self.run}: no client has images to train on")
         return tuple(found.fitting)
+
+    def _described(self, asked: list[OpenTask]) -> CheckedDescriptions:
+        """Which of the answers so far fit together."""
+        answered = {task.site or "the pool": task for task in asked if task.task_id in self.tasks.answers}
+        for site in answered.keys() - self.answers.keys():
+            self.answers[site] = self._read(answered[site], self.tasks.answers[answered[site].task_id])
+        return check_descriptions({site: self.answers[site] for site in answered}, self.plan.experiment.model.classes)
+
+    def _needs(self, descriptions: Iterable[Description], absent: Collection[str]) -> bool:
+        """Whether the run must wait for absent sites. Not if others have dropped out, and these would be too few."""
+        experiment = self.plan.experiment
+        present = [d for d in descriptions if d.site not in absent and d.site not in self.tasks.refused]
+        lacking = experiment.rounds.floor - _training_clients(present)
+        if len(present) + len(absent) < len(experiment.sites or ()) and lacking > len(absent):
+            return False
+        return lacking > 0 or needs_all_sites(self.plan)
+
+    def _has_quorum(self, descriptions: Collection[Description]) -> bool:
+        """Whether the run has its quorum, and nothing suggests that an absent site could not join later.
+
+        A late site brings no new class. So the experiment must name the classes, or several sites must have the same.
+        """
+        experiment = self.plan.experiment
+        agree = len(descriptions) > 1 and len({classes_of([d]) for d in descriptions}) == 1
+        knows_classes = agree or experiment.model.classes is not None or not FEWEST_CLASSES[experiment.objective]
+        has_quorum = _training_clients(descriptions) >= experiment.rounds.quorum
+        return has_quorum and knows_classes and not needs_all_sites(self.plan)
 
     def agree(self, descriptions: tuple[Description, ...]) -> Setting:
         """The classes and the backbone of the run. Raises RunFailed if there is no common one."""
@@ -149,8 +182,7 @@ class Startup:
 
     def init(self, setting: BlobRef, descriptions: tuple[Description, ...]) -> State:
         """Version 0: the tensors of each group and its clients. A worker makes it because workers have the backbone."""
-        task = self._task("init", descriptions[0].site)
-        answer = self.tasks.ask([task], setting).get(task.task_id)
+        task, answer = self._ask_init(setting, [d.site for d in descriptions])
         if isinstance(answer, str):
             raise RunFailed(f"run {self.run}: init failed at {task.site or 'the pool'}: {answer}")
         if answer is None:
@@ -168,6 +200,24 @@ class Startup:
             )
         self._check_clients(assignment, descriptions)
         return State(tensors=groups, assignment=assignment)
+
+    def _ask_init(self, setting: BlobRef, sites: list[str | None]) -> tuple[OpenTask, Manifest | str | None]:
+        """The task of the first site and its answer. If that site is away or refuses, any other makes version 0."""
+        tasks = self.tasks
+        first, *others = (self._task("init", site) for site in sites)
+        tasks.ask([first], setting, needs=lambda _: not others, has_plenty=lambda: bool(others))
+        if not others or (tasks.answers and first.site not in tasks.refused):
+            return first, tasks.answers.get(first.task_id)
+
+        def answered() -> OpenTask | None:
+            return next(
+                (t for t in (first, *others) if t.task_id in tasks.answers and t.site not in tasks.refused), None
+            )
+
+        asked = [*tasks.open.values(), *others]
+        tasks.ask(asked, setting, needs=lambda _: not answered(), has_plenty=lambda: bool(answered()))
+        task = answered() or others[0]
+        return task, tasks.answers.get(task.task_id)
 
     def start_from(self, state: State, agreed: Setting) -> State:
         """Version 0, with the model of an earlier run if the experiment names one. Raises RunFailed if it is unfit."""
@@ -209,8 +259,9 @@ class Startup:
 
     def _read(self, task: OpenTask, answer: Manifest | str) -> Description | str:
         """The description in the answer of a site, or why it cannot take part."""
-        last = task.model_copy(update={"attempt": ATTEMPTS})  # its attempt was checked when it came
-        return answer if isinstance(answer, str) else received(self.runtime.blobs, self.run, last, answer)
+        if isinstance(answer, str):
+            return answer
+        return read_description(self.runtime.blobs, task, answer.outputs["description"])  # its key was checked
 
     def _read_state(self, manifest: Manifest) -> tuple[Tensors, dict[str, str]]:
         blob = manifest.outputs["state"]
@@ -233,94 +284,5 @@ class Startup:
         return OpenTask.model_validate({**facts, "base": 0, "clients": ()})
 
 
-class StartupTasks(TaskState):
-    """Sends the first tasks of a run and handles their answers.
-
-    answers: the manifest of each task by id, or why a worker says that it cannot be done.
-    given_up: why the expired tasks have failed in every attempt.
-    cursor: the last entry of the stream that was taken in.
-    """
-
-    def __init__(self, plan: Plan, runtime: Runtime, lease: Lease, liveness: LivenessMonitor, journal: Journal) -> None:
-        super().__init__(plan.experiment.rounds)
-        self.plan, self.runtime, self.lease, self.liveness, self.journal = plan, runtime, lease, liveness, journal
-        self.run, self.clock = lease.run, runtime.bus.clock
-        self.publisher = Publisher(self.run, plan.experiment, runtime.blobs, runtime.bus)
-        self.cursor = START
-
-    def ask(self, asked: list[OpenTask], setting: BlobRef) -> dict[str, Manifest | str]:
-        """Send tasks and return their answers, after `start_s` at the latest.
-
-        Tasks whose answer is in the stream already are not sent.
-        """
-        until = self.clock.now() + self.plan.experiment.start_s
-        self.answers: dict[str, Manifest | str] = {}
-        self.given_up, self.expired = list[str](), {}
-        self.open.clear()
-        self.open.update({task.task_id: task for task in asked})
-        self._listen(self.clock.now())
-        while self.open and (now := self.clock.now()) < until:
-            self.mark_sent([t.task_id for t in self.unsent() if self.publisher.send(t, setting, None)])
-            if self.lease.renewal_due():
-                self._check_health(now)
-                self.journal.announce(awaited_clients.at_start(self.open.values(), now, until))
-            self._listen(min(until, now + RENEW_EVERY_S))
-        return self.answers
-
-    def _check_health(self, now: float) -> None:
-        """Renew the lease and check which workers are alive. If the store was emptied, everything is sent again."""
-        if not self.lease.renew(0):
-            self.liveness.reset()
-            self.mark_all_unsent()
-            self.cursor = START
-            return
-        started, lost = self.liveness.check(self.unanswered(), now)
-        for task in started:
-            self.mark_started(task.task_id, now)
-        for task, reason in lost:
-            self._retry(task, reason)
-
-    def _listen(self, until: float) -> None:
-        """Handle the messages that arrive until then."""
-        for entry in self.runtime.stream.read(self.run, self.cursor, until):
-            self.cursor = entry.id
-            content = read(entry, self.journal, 0)
-            if reason := why_foreign(entry, content, self):
-                self.journal.record_ignored(entry.at, 0, reason)
-            elif isinstance(content, Manifest):
-                self._take_manifest(content, entry.at)
-            elif isinstance(content, TaskFailure):
-                self._take_failure(content)
-
-    def _take_manifest(self, manifest: Manifest, at: float) -> None:
-        task = self.open.get(manifest.task_id)
-        if task is None or manifest.run != self.run:
-            return
-        expected = [OUTPUTS[task.kind]] if task.kind in OUTPUTS else []
-        is_granted = all(keys.is_output(blob, self.run, task) for blob in manifest.outputs.values())
-        if list(manifest.outputs) == expected and is_granted:
-            self._answer(task, manifest)
-            facts = {"encodes": manifest.encodes, "seconds": manifest.seconds, "worker": manifest.worker}
-            self.journal.record("answered", at, 0, task=manifest.task_id, **facts)
-
-    def _take_failure(self, failure: TaskFailure) -> None:
-        task = self.open.get(failure.task_id)
-        if task is None or failure.attempt != task.attempt:
-            return
-        if failure.code == "client":
-            self._answer(task, refusal(failure.message))
-        else:
-            self._retry(task, failure.message)
-
-    def _answer(self, task: OpenTask, answer: Manifest | str) -> None:
-        del self.open[task.task_id]
-        self.answers[task.task_id] = answer
-
-    def _retry(self, task: OpenTask, reason: str) -> None:
-        """Begin a new attempt, or give the task up after the last one."""
-        if task.attempt < ATTEMPTS:
-            again = Resent(version=0, task_id=task.task_id, attempt=task.attempt + 1, reason=reason)
-            self.mark_resent(again, self.clock.now())
-            return
-        self.expired[task.task_id] = self.open.pop(task.task_id)
-        self.given_up.append(f"{task.kind} failed at {task.site or 'the pool'} ({ATTEMPTS} attempts): {reason}")
+def _training_clients(descriptions: Iterable[Description]) -> int:
+    return sum(split.train > 0 for d in descriptions for split in d.clients.values())

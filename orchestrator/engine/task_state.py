@@ -11,13 +11,23 @@ from typing import Any
 from quorate.infra.clock import TimerQueue
 from quorate.orchestrator.engine import groups
 from quorate.orchestrator.engine.round_rule import share
-from quorate.schemas.decisions import Resent
+from quorate.orchestrator.storage.journal import Journal
+from quorate.schemas.decisions import Postponed, Resent
 from quorate.schemas.experiment import Rounds
 from quorate.schemas.messages import ALL, VISITORS, Manifest, overdue
 from quorate.schemas.run_records import Accepted, Held, OpenTask, Refining, Round, home
 
 ATTEMPTS = 3
 """How often a task is sent before it is given up."""
+
+
+@dataclass(frozen=True)
+class Pause:
+    """The sites that the next version waits for, since when, and until when at most."""
+
+    sites: frozenset[str]
+    since: float
+    until: float
 
 
 @dataclass
@@ -27,6 +37,7 @@ class TaskState:
     held: manifests that have arrived and are not admitted yet, by task.
     closing: the groups whose rounds are closed and whose merged models workers refine, the first closed first. Their
     updates are held meanwhile.
+    excuses: why open tasks were postponed. refused: why sites do not take part.
     """
 
     spec: Rounds
@@ -39,6 +50,9 @@ class TaskState:
     held: TimerQueue[Held] = field(init=False)
     finished: dict[str, int] = field(default_factory=dict)
     closing: dict[str, Refining] = field(default_factory=dict)
+    pause: Pause | None = None
+    excuses: dict[str, str] = field(default_factory=dict, compare=False)
+    refused: dict[str, str] = field(default_factory=dict)
 
     def __post_init__(self) -> None:
         self.open, self.held = TimerQueue(self.expires_at), TimerQueue(self.admissible_at)
@@ -100,9 +114,10 @@ class TaskState:
         """When the loop stops waiting for a task: its deadline counts from its start, else from when it was asked."""
         if task.kind == "describe":  # a site may come at any time
             return inf
-        if task.started_at is None:
-            return task.asked_at + self.spec.task_ttl_s
-        return task.started_at + self.spec.deadline_s
+        if task.started_at is not None:
+            return task.started_at + self.spec.deadline_s
+        due = task.asked_at + self.spec.task_ttl_s
+        return max(due, self.pause.until) if self.pause and task.site in self.pause.sites else due
 
     def expiry_reason(self, task: OpenTask) -> str:
         """Why a task has expired, for the journal."""
@@ -129,6 +144,38 @@ class TaskState:
         del self.closing[group]
         late = {name: h.model_copy(update={"due": max(h.due, at)}) for name, h in self.held.items()}
         self.held = TimerQueue(self.admissible_at, late)
+
+    # --- sites that are away or refuse
+
+    def begin_pause(self, sites: Iterable[str], at: float, limit_s: float) -> Pause:
+        """Let the tasks of these sites wait for them. A pause that has begun already keeps its end."""
+        was = self.pause or Pause(frozenset(), at, at + limit_s)
+        self.pause = Pause(was.sites.union(sites), was.since, was.until)
+        self.open = TimerQueue(self.expires_at, self.open)
+        return self.pause
+
+    def end_pause(self) -> None:
+        """Let all tasks expire as usual."""
+        self.pause = None
+        self.open = TimerQueue(self.expires_at, self.open)
+
+    def awaited_sites(self, now: float) -> frozenset[str]:
+        """The sites of the pause, until it is over."""
+        return self.pause.sites if self.pause and now < self.pause.until else frozenset()
+
+    def postpone(self, decision: Postponed, at: float) -> None:
+        """Begin a new attempt of a task, which is sent after a delay."""
+        self._update(
+            decision.task_id, attempt=decision.attempt, asked_at=at + decision.delay_s, started_at=None, sent=False
+        )
+        self.excuses = {name: why for name, why in self.excuses.items() if name in self.open}
+        self.excuses[decision.task_id] = decision.reason
+
+    def refuse(self, site: str, reason: str, journal: Journal, at: float) -> None:
+        """Note and record, once, that a site does not take part."""
+        if site not in self.refused:
+            self.refused[site] = reason[:500]
+            journal.record("refused", at, self.version, site=site, reason=reason[:500])
 
     # --- staleness
 
@@ -157,9 +204,9 @@ class TaskState:
         """Open tasks whose manifest has not arrived."""
         return [task for task in self.open.values() if task.task_id not in self.held]
 
-    def unsent(self) -> list[OpenTask]:
-        """Unanswered tasks that may not have been sent."""
-        return [task for task in self.unanswered() if not task.sent]
+    def unsent(self, now: float = inf) -> list[OpenTask]:
+        """Unanswered tasks that may not have been sent, without those that are postponed beyond now."""
+        return [task for task in self.unanswered() if not task.sent and (task.attempt == 1 or task.asked_at <= now)]
 
     def mark_started(self, task_id: str, at: float) -> None:
         """Note that a worker has begun a task, if it is open: its own deadline counts from then."""
@@ -176,9 +223,10 @@ class TaskState:
             self._update(task_id, sent=False)
 
     def mark_resent(self, decision: Resent, at: float) -> None:
-        """Begin a new attempt of a task. One without a deadline counts as asked now."""
+        """Begin a new attempt of a task. One that may wait for its site counts as asked now."""
         self._update(decision.task_id, attempt=decision.attempt, started_at=None, sent=False)
-        if self.awaits_description(decision.task_id):
+        task = self.open.get(decision.task_id)
+        if task and (task.kind == "describe" or task.site in self.awaited_sites(at)):
             self._update(decision.task_id, asked_at=at)
 
     def _update(self, task_id: str, **changes: Any) -> None:

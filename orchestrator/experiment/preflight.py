@@ -53,6 +53,37 @@ def checked_plan(experiment: Experiment, environment: Settings) -> Plan:
     return plan
 
 
+def needs_all_sites(plan: Plan) -> bool:
+    """Whether only the clients of version 1 can ever train, because masks would not hide a later first update."""
+    return bool(plan.experiment.secure_aggregation and plan.method.traits.once)
+
+
+def floor_warnings(plan: Plan) -> Iterator[str]:
+    """A warning if the run cannot go on while one site is away, unless sites have several clients."""
+    sites, floor = plan.experiment.sites or (), plan.experiment.rounds.floor
+    if 1 < len(sites) <= floor and plan.versions:
+        cure = "add a site" if plan.experiment.secure_aggregation else "add a site, or lower rounds.floor"
+        yield (
+            f"rounds.floor is {floor} and there are {len(sites)} sites: with one client each, the run pauses while one "
+            f"is away and stops if one refuses ({cure})"
+        )
+
+
+def check_extension(known: Experiment, plan: Plan, run: str, version: int) -> None:
+    """Raise ConfigError if a run that has this version cannot take the new sites of a plan."""
+    experiment = plan.experiment
+    new = ", ".join(site for site in experiment.sites or () if site not in (known.sites or ()))
+    if new and version and needs_all_sites(plan):
+        raise ConfigError(
+            f"{new} cannot join run {run}: with masks, {experiment.method.name} takes no site after version 1",
+            hint="start a new run with another --name; start_from lets it begin with this model",
+        )
+    fixed = ("floor", "quorum") if known.privacy else ("floor",) if known.secure_aggregation else ()
+    for key in fixed:
+        if (was := getattr(known.rounds, key)) != getattr(experiment.rounds, key):
+            raise ConfigError(f"the protection of run {run} rests on rounds.{key}", hint=f"keep it at {was}")
+
+
 def check_locally(plan: Plan, environment: Settings, console: Console, *, begun: bool) -> None:
     """Check that this machine can do the work, and show on the console what takes long.
 

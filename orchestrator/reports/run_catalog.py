@@ -3,6 +3,7 @@
 Never imports torch.
 """
 
+import contextlib
 import json
 import re
 from collections.abc import Callable, Iterator
@@ -22,13 +23,19 @@ from quorate.orchestrator.storage import keys
 from quorate.orchestrator.storage.commits import LARGEST_EXPERIMENT, Commits
 from quorate.orchestrator.storage.journal import read_ends, read_journal
 from quorate.orchestrator.storage.lease import LEASE_S
+from quorate.orchestrator.storage.more_versions import is_resumable
 from quorate.orchestrator.storage.outages import warn_once
 from quorate.orchestrator.storage.run_folder import FOLDER, REPORT, read_report
-from quorate.schemas.errors import BlobMissing, BlobUnavailable, ConfigError, StoreError
+from quorate.schemas.errors import BlobError, BlobMissing, BlobUnavailable, ConfigError, SettingsError, StoreError
+from quorate.schemas.evaluations import mean
+from quorate.schemas.events import StartedEvent
 from quorate.schemas.report import Report
 from quorate.schemas.run_records import Commit, Event
 from quorate.schemas.timeline import RunOwner, RunTimeline, TimelineRound
 from quorate.schemas.validation_errors import error_text
+
+SEARCHED = 50
+"""The most commits that are read to find the latest accuracy."""
 
 T = TypeVar("T")
 
@@ -60,32 +67,59 @@ class RunCatalog:
 
     def timeline(self, name: str) -> RunTimeline:
         """A run with all its rounds. Raises ConfigError if there is no run with that name."""
-        if (FOLDER / name / REPORT).exists():
+        if self._is_saved(name):
             return saved_timeline(FOLDER / name)
         versions = self._last_version(name)
         commit, builder = self._committed(Commits(name, self.blobs))
         owner = self._owner(name)
         opened = self._open_round(name, commit) if commit and not builder.finished else None
-        return _timeline(name, builder, owner=owner, open=opened, versions=versions)
+        return self._with_cancellation(_timeline(name, builder, owner=owner, open=opened, versions=versions))
 
     def summary(self, name: str) -> RunTimeline:
         """A run without its rounds, which is quick even for a run with many versions."""
-        if (report := FOLDER / name / "report.json").exists():
-            return _timeline(name, TimelineBuilder(read_ends(FOLDER / name)), report=read_report(report))
+        if self._is_saved(name):
+            report = read_report(FOLDER / name / REPORT)
+            return _timeline(name, TimelineBuilder(read_ends(FOLDER / name)), report=report)
         versions, commits = self._last_version(name), Commits(name, self.blobs)
         last, final = commits.last(), commits.final()
         events = commits.beginning() if last else []
         for journal in (stored.journal for stored in (last, final) if stored):
             events = [*events, *commits.events(journal)[-1:]]
         timeline = _timeline(name, TimelineBuilder(events), owner=self._owner(name), versions=versions)
-        return timeline.model_copy(update={"version": last.version if last else 0})
+        return self._with_cancellation(timeline.model_copy(update={"version": last.version if last else 0}))
+
+    def scores(self, run: RunTimeline) -> tuple[float | None, float | None]:
+        """The mean and the worst accuracy of the clients: in the report, or else at the latest evaluation."""
+        if run.report:
+            return run.report.accuracy.mean, run.report.accuracy.worst
+        known = _latest_accuracies(Commits(run.run, self.blobs))
+        return mean(known), min(known, default=None)
 
     def events(self, name: str) -> list[Event]:
         """The committed events of a run. Raises ConfigError if there is no run with that name."""
-        if (FOLDER / name / "report.json").exists():
+        if self._is_saved(name):
             return read_journal(FOLDER / name)
         self._last_version(name)
         return Commits(name, self.blobs).journal()
+
+    def _is_saved(self, name: str) -> bool:
+        """Whether `runs/` has the result of a run, which has not been resumed since it failed."""
+        if not (FOLDER / name / REPORT).exists():
+            return False
+        report = read_report(FOLDER / name / REPORT)
+        if is_resumable(report.status, report.reason):
+            with contextlib.suppress(BlobError, SettingsError):
+                self.blobs.read(keys.experiment(name), limit=LARGEST_EXPERIMENT)
+                return Commits(name, self.blobs).final() is not None
+        return True
+
+    def _with_cancellation(self, run: RunTimeline) -> RunTimeline:
+        """The run as cancelled, if that was asked for and no loop is there to record it."""
+        if run.status != "unfinished":
+            return run
+        if not self._try(lambda: connect_state(self.settings, warn_once).flagged(run.run, "cancel")):
+            return run
+        return run.model_copy(update={"status": "cancelled", "reason": f"run {run.run} was cancelled"})
 
     def _committed(self, commits: Commits) -> tuple[Commit | None, TimelineBuilder]:
         """The last commit and the rounds up to it. A running loop may commit in between: then read again."""
@@ -135,6 +169,19 @@ class RunCatalog:
             return None
 
 
+def _latest_accuracies(commits: Commits) -> list[float]:
+    """Those of the clients at the latest version that all have evaluated, or as many as any."""
+    last, found = commits.last(), dict[int, dict[str | None, float]]()
+    tested = {c for d in last.descriptions for c, split in d.clients.items() if split.test} if last else set()
+    for key in list(commits.blobs.keys(keys.versions(commits.run)))[: -SEARCHED - 1 : -1]:
+        for event in commits.events(commits.journal_of(key)):
+            if event.event == "evaluated" and event.client in tested and "accuracy" in event.facts:
+                found.setdefault(event.version, {})[event.client] = event.facts["accuracy"]
+        if any(len(accuracies) == len(tested) for accuracies in found.values()):
+            break
+    return list(found[max(found, key=lambda version: (len(found[version]), version))].values()) if found else []
+
+
 def saved_timeline(folder: Path) -> RunTimeline:
     """The run whose result is in a folder, with all its rounds. Raises ConfigError."""
     report = read_report(folder / REPORT)
@@ -158,6 +205,7 @@ def _timeline(
         status=report.status if report else end.get("status", "running" if more.get("owner") else "unfinished"),
         reason=report.reason if report else end.get("reason", ""),
         method=experiment.get("method", {}).get("name", ""),
+        protection=StartedEvent(experiment=experiment).protection,
         version=version,
         clients=len(builder.evaluations.clients),
         began=builder.started.wall if builder.started else None,

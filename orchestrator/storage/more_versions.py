@@ -1,8 +1,10 @@
-"""Gives a run more versions than it was started with, also after it has finished.
+"""Lets a run go on: with more versions, also after it has finished; and with sites, after it has failed without them.
 
-The run goes on from its last commit as if it had never ended. So its result is that of a run that had as many versions
-from the start.
+A run with sites may also get more of them, and more time. It goes on from its last commit as if it had never ended.
+So its result is that of a run that had as many versions from the start.
 """
+
+import re
 
 from quorate.infra.blobs import BlobStore
 from quorate.orchestrator.storage import keys
@@ -13,21 +15,32 @@ from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment, Setting
 from quorate.schemas.run_records import Commit
 
+COUNTS = ("in_flight", "quorum", "floor")
+"""The keys of `rounds` that may grow with the sites."""
+
+LACK_OF_SITES = re.compile(r"version \d+ of run \S+ got |run \S+: ")
+"""How the reason begins, in all releases, if a run has failed below its floor, by a refusal, or before version 0."""
+
 
 def is_extension(known: Experiment, asked: Experiment) -> bool:
-    """Whether the experiments differ only in that the second one has more versions."""
-    more = asked.rounds.versions
-    return known.rounds.versions < more and canonical(_with_versions(known, more)) == canonical(asked)
+    """Whether the experiments differ, and only in what may grow."""
+    return canonical(known) != canonical(asked) == canonical(_grown(known, asked))
+
+
+def is_resumable(status: str, reason: str) -> bool:
+    """Whether a run with sites that has ended like this can go on. One whose merge has failed cannot."""
+    return status == "failed" and LACK_OF_SITES.match(reason) is not None
 
 
 def reopen(commits: Commits, experiment: Experiment) -> None:
-    """Let a run go on to the versions of this experiment. A crash in between leaves a run that can go on, too.
+    """Let a run go on with this experiment. A crash in between leaves a run that can go on, too.
 
-    Raises ConfigError if the run has failed, or if an earlier release has deleted what the next version needs.
+    Raises ConfigError if the run has failed for good, or if an earlier release has deleted what the next version needs.
     """
     final, last = commits.final(), commits.last()
-    if final is not None and final.status != "finished":
-        raise ConfigError(f"run {commits.run} has {final.status}, so it gets no more versions")
+    if final and final.status != "finished" and not (experiment.sites and is_resumable(final.status, final.reason)):
+        ended = "has failed" if final.status == "failed" else "was cancelled"
+        raise ConfigError(f"run {commits.run} {ended}, so it gets no more versions")
     if final is not None and last is not None and not _is_complete(commits.blobs, last):
         hint = f"start a new run from its result: start_from: {commits.run}"
         raise ConfigError(f"run {commits.run} was ended by an earlier release and cannot go on", hint=hint)
@@ -35,17 +48,24 @@ def reopen(commits: Commits, experiment: Experiment) -> None:
     commits.blobs.put(keys.experiment(commits.run), canonical(experiment))
 
 
-def extended(last: Commit, commits: Commits, versions: int) -> Commit:
-    """The last commit, with a setting that tells workers how many versions there are now."""
+def extended(last: Commit, commits: Commits, experiment: Experiment) -> Commit:
+    """The last commit, with a setting that tells workers what has grown since."""
     setting = Setting.model_validate_json(commits.blobs.get(last.setting))
-    if setting.experiment.rounds.versions == versions:
-        return last
-    setting = setting.model_copy(update={"experiment": _with_versions(setting.experiment, versions)})
-    return last.model_copy(update={"setting": commits.put_setting(canonical(setting))})
+    grown = canonical(setting.model_copy(update={"experiment": _grown(setting.experiment, experiment)}))
+    return last if grown == canonical(setting) else last.model_copy(update={"setting": commits.put_setting(grown)})
 
 
-def _with_versions(experiment: Experiment, versions: int) -> Experiment:
-    return experiment.model_copy(update={"rounds": experiment.rounds.model_copy(update={"versions": versions})})
+def _grown(known: Experiment, asked: Experiment) -> Experiment:
+    """The known experiment with those values of the other one that may grow, and have."""
+    growing, changes = ["versions"], dict[str, object]()
+    if known.sites and asked.sites:
+        growing += ["deadline_s", "retries"]
+        changes = {"start_s": max(known.start_s, asked.start_s), "pause_s": asked.pause_s}
+        if set(known.sites) < set(asked.sites):
+            growing += COUNTS
+            changes["sites"] = asked.sites
+    larger = {key: max(getattr(known.rounds, key), getattr(asked.rounds, key)) for key in growing}
+    return known.model_copy(update=changes | {"rounds": known.rounds.model_copy(update=larger)})
 
 
 def _is_complete(blobs: BlobStore, last: Commit) -> bool:

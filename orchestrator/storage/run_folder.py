@@ -65,7 +65,7 @@ class Outcome:
 def save(outcome: Outcome, experiment: Experiment, folder: Path = FOLDER) -> Path:
     """Write the folder of a run: experiment.yaml, journal.jsonl, report.json, and the last and the best adapter.
 
-    If the run has got more versions since the folder was written, these files are replaced. Raises ConfigError if the
+    If the run has gone on since the folder was written, these files are replaced. Raises ConfigError if the
     folder holds another run.
     """
     target, report = folder / outcome.report.run, (outcome.report.model_dump_json(indent=2) + "\n").encode()
@@ -77,12 +77,18 @@ def save(outcome: Outcome, experiment: Experiment, folder: Path = FOLDER) -> Pat
         return target
     if files.read_whole(target / REPORT, LARGEST) == report:
         return target
-    if read_ends(target)[:1] != outcome.events[:1]:
+    if read_ends(target)[:1] != outcome.events[:1] and not _failed_at_start(target):
         raise ConfigError(f"{target} holds another run of this name", hint="move it away, or choose another --name")
     for name, data in _contents(outcome, experiment, report):
         (target / name).parent.mkdir(exist_ok=True)
         files.write_whole(target / name, data)
     return target
+
+
+def _failed_at_start(folder: Path) -> bool:
+    """Whether the run in a folder has failed before version 0. If it is resumed, it begins anew."""
+    report = read_report(folder / REPORT)
+    return report.status == "failed" and not (folder / ADAPTER).exists()
 
 
 def _contents(outcome: Outcome, experiment: Experiment, report: bytes) -> Iterator[tuple[str, bytes]]:

@@ -1,0 +1,118 @@
+"""What a run does about sites that are away, are not ready, refuse, or are new.
+
+A run pauses for the sites that it needs. Their tasks then stay in their queues and do not expire, and the round is not
+retried. A site that comes back answers them, or reports that their grants have expired and gets new ones. So a pause
+sends nothing, and the round closes with the updates that it would have had anyway.
+"""
+
+from collections.abc import Collection, Mapping
+from math import inf
+
+from quorate.orchestrator.engine.awaited_clients import pause_reason
+from quorate.orchestrator.engine.decision_log import DecisionLog
+from quorate.orchestrator.engine.registration import postponed
+from quorate.orchestrator.engine.run_state import RunState
+from quorate.orchestrator.engine.task_state import ATTEMPTS
+from quorate.orchestrator.experiment.plan import Plan
+from quorate.schemas.decisions import Invited, Paused
+from quorate.schemas.errors import QuorumError
+from quorate.schemas.run_records import OpenTask
+
+
+class Attendance:
+    """The sites of one run. A simulation has none: its clients are retried, and it fails if too few answer."""
+
+    def __init__(self, plan: Plan, state: RunState, decisions: DecisionLog) -> None:
+        self.plan, self.state, self.decisions = plan, state, decisions
+        self.sites, self.spec = plan.experiment.sites or (), plan.experiment.rounds
+
+    def invite(self, *, again: bool) -> None:
+        """Ask new sites to join. again: also those that have refused, or were refused."""
+        state, known = self.state, self.state.known_sites()
+        invited = tuple(site for site in self.sites if (again if site in state.refused else site not in known))
+        if invited:
+            self.decisions.decide(Invited(version=state.version, sites=invited))
+
+    def require_floor(self) -> None:
+        """Raise QuorumError if the clients that have not refused are too few."""
+        state = self.state
+        for group in state.groups_in_turn() if state.refused else ():
+            willing, floor = state.willing_clients(group), state.round_numbers(group).floor
+            if len({*willing, *state.accepted_clients()}) < floor:
+                site, reason = list(state.refused.items())[-1]
+                others = f"{len(willing)} other clients cannot reach rounds.floor {floor}"
+                raise QuorumError(f"run {state.commit.run}: the {others}, and {site} cannot take part: {reason}")
+
+    def ask_again(self, task: OpenTask, reason: str, now: float, *, pending: bool = False) -> None:
+        """Repeat a task that has failed or was lost, or give it up. pending: its site waits for an approval."""
+        is_stuck = pending or task.attempt >= ATTEMPTS
+        if is_stuck and task.site:
+            self._pause_if_needed(now, {task.site: reason[:500]})
+        if is_stuck and (task.kind == "describe" or task.site in self.state.awaited_sites(now)):
+            self.decisions.decide(postponed(task, self.state.version, reason))
+        elif pending:
+            self.decisions.expire(task, reason)
+        else:
+            self.decisions.resend(task.task_id, task.attempt, reason)
+
+    def send_postponed(self, now: float) -> float:
+        """Send the postponed tasks that are due; when the next one is."""
+        tasks = [task for task in self.state.unsent() if task.attempt > 1] if self.sites else []
+        self.decisions.send(task for task in tasks if task.asked_at <= now)
+        return min((task.asked_at for task in tasks if task.asked_at > now), default=inf)
+
+    def check(self, now: float) -> None:
+        """Pause if the run needs sites that are absent."""
+        if self.sites:
+            self._pause_if_needed(now, {})
+
+    def pause_end(self, group: str, now: float) -> float | None:
+        """Until when the round of a group waits for a site in place of a retry; None if it does not."""
+        if self.state.pause and self._trains(self.state.awaited_sites(now), group):
+            return min(self.state.pause.until, self.state.open.next_due())
+        return None
+
+    def _pause_if_needed(self, now: float, unready: Mapping[str, str]) -> None:
+        """A version has one pause, of at most `pause_s`. unready: why sites that are there cannot work."""
+        state = self.state
+        if not self.plan.experiment.pause_s or (state.pause and now >= state.pause.until):
+            return
+        absent = sorted({*self._absent_sites(now), *unready})
+        if not state.awaited_sites(now).issuperset(absent) and self._needs(absent):
+            reason = pause_reason(state, absent, unready)
+            self.decisions.decide(Paused(version=state.version, sites=tuple(absent), reason=reason))
+
+    def _absent_sites(self, now: float) -> set[str]:
+        """Sites that work on nothing, although a task has waited for them until a deadline."""
+        tasks = [task for task in self.state.open.values() if task.kind != "describe"]
+        working = {task.site for task in tasks if task.started_at is not None}
+        late = (task for task in tasks if now >= self._waits_since(task) + self.spec.deadline_s)
+        return {task.site for task in late if task.site and task.site not in working}
+
+    def _waits_since(self, task: OpenTask) -> float:
+        current = self.state.rounds.get(task.group) if task.kind == "train" else None
+        return min(task.asked_at, current.opened_at) if current else task.asked_at
+
+    def _needs(self, absent: Collection[str]) -> bool:
+        """Whether a round, or the last evaluation, stays below its floor without these sites."""
+        state = self.state
+        if state.version < self.plan.versions and not state.stopped:
+            return any(self._round_needs(absent, group) for group in state.groups_in_turn())
+        evaluating = {t.site for t in state.open.values() if t.kind == "evaluate" and t.base == state.version}
+        present = [site for site in state.roster.sites.values() if site not in absent and site not in state.refused]
+        return not evaluating.isdisjoint(absent) and len(present) < self.spec.floor
+
+    def _round_needs(self, absent: Collection[str], group: str) -> bool:
+        """Whether the round lacks updates, and replacements are too few or have been asked for the last time."""
+        state = self.state
+        progress, floor = state.progress(group), state.round_numbers(group).floor
+        if not self._trains(absent, group) or (progress.accepted >= floor and not progress.clients_needed):
+            return False
+        able = (client for client in state.willing_clients(group) if not state.is_exhausted(client))
+        present = {client for client in able if state.roster.sites[client] not in absent} | state.accepted_clients()
+        return (
+            len(present) < max(floor, state.fewest_clients(group)) or state.rounds[group].retries >= self.spec.retries
+        )
+
+    def _trains(self, sites: Collection[str], group: str) -> bool:
+        return any(task.site in sites and task.group == group for task in self.state.training_tasks())

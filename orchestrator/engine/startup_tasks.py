@@ -1,0 +1,185 @@
+"""Sends the tasks that precede version 0, and waits for their answers: for `start_s`, or longer if it must."""
+
+from collections import defaultdict
+from collections.abc import Callable, Collection
+from functools import cached_property
+
+from quorate.infra.runtime import Runtime
+from quorate.infra.stream import START
+from quorate.orchestrator.engine import awaited_clients
+from quorate.orchestrator.engine.events import read, record_postponed
+from quorate.orchestrator.engine.liveness import LivenessMonitor
+from quorate.orchestrator.engine.publisher import OUTPUTS, Publisher
+from quorate.orchestrator.engine.registration import is_refusal, postponed, refusal
+from quorate.orchestrator.engine.senders import why_foreign
+from quorate.orchestrator.engine.task_state import ATTEMPTS, TaskState
+from quorate.orchestrator.experiment.plan import Plan
+from quorate.orchestrator.privacy import key_holder_client
+from quorate.orchestrator.storage import keys
+from quorate.orchestrator.storage.journal import Journal
+from quorate.orchestrator.storage.lease import RENEW_EVERY_S, Lease
+from quorate.schemas.decisions import Resent
+from quorate.schemas.messages import BlobRef, Manifest, TaskFailure
+from quorate.schemas.privacy import Protection
+from quorate.schemas.run_records import OpenTask
+
+ABSENT_S = 30.0
+"""How long a run that can do without a site waits for it to take its task. A worker needs about as long to start."""
+
+
+class StartupTasks(TaskState):
+    """Sends the first tasks of a run and handles their answers.
+
+    answers: the manifest of each task by id, or why a worker says that it cannot be done.
+    given_up: why the expired tasks have failed in every attempt. failures: when each task of a site has failed.
+    cursor: the last entry of the stream that was taken in.
+    """
+
+    def __init__(self, plan: Plan, runtime: Runtime, lease: Lease, liveness: LivenessMonitor, journal: Journal) -> None:
+        super().__init__(plan.experiment.rounds)
+        self.plan, self.runtime, self.lease, self.liveness, self.journal = plan, runtime, lease, liveness, journal
+        self.run, self.clock, self.start_s = lease.run, runtime.bus.clock, plan.experiment.start_s
+        self.publisher = Publisher(self.run, plan.experiment, runtime.blobs, runtime.bus)
+        self.cursor = START
+        self.failures: defaultdict[str, list[float]] = defaultdict(list)
+
+    def ask(
+        self,
+        asked: list[OpenTask],
+        setting: BlobRef,
+        *,
+        needs: Callable[[Collection[str]], bool] = lambda _: False,
+        has_plenty: Callable[[], bool] = lambda: False,
+    ) -> dict[str, Manifest | str]:
+        """Send tasks and return their answers. Tasks whose answer is in the stream already are not sent.
+
+        needs: whether the run must pause after `start_s` for these silent sites.
+        has_plenty: whether the answers so far are so good that absent sites get only ABSENT_S.
+        """
+        self.answers: dict[str, Manifest | str] = {}
+        self.given_up, self.expired, self.setting = list[str](), {}, setting
+        self.open.clear()
+        self.open.update({task.task_id: task for task in asked})
+        self._listen(self.clock.now())
+        self._wait(self.start_s, has_plenty)
+        silent = self._open_sites() - {task.site for task in asked if task.task_id in self.answers}
+        if silent and self.plan.experiment.pause_s and needs(silent):
+            self._pause(silent, needs)
+            self._wait(min(self.start_s, ABSENT_S), has_plenty)
+        return self.answers
+
+    def _wait(self, seconds: float, has_plenty: Callable[[], bool]) -> None:
+        began = self.clock.now()
+        while self.open and (now := self.clock.now()) < began + seconds:
+            is_idle = all(task.started_at is None for task in self.open.values())
+            if now >= began + ABSENT_S and is_idle and has_plenty():
+                return
+            self._take_turn(began + seconds)
+
+    def _pause(self, silent: set[str], needs: Callable[[Collection[str]], bool]) -> None:
+        """Wait while the run needs those of these sites that have open tasks, at most for `pause_s`."""
+        pause = self.begin_pause(silent, self.clock.now(), self.plan.experiment.pause_s)
+        reason = awaited_clients.pause_reason(self, silent, {})
+        self.journal.record("paused", pause.since, 0, sites=sorted(silent), reason=reason)
+        while (absent := silent & self._open_sites()) and needs(absent) and self.clock.now() < pause.until:
+            self._take_turn(pause.until)
+        self.end_pause()
+        if (now := self.clock.now()) < pause.until:
+            self.journal.record("resumed", now, 0, seconds=now - pause.since)
+
+    def _open_sites(self) -> set[str]:
+        return {task.site for task in self.open.values() if task.site}
+
+    def _take_turn(self, until: float) -> None:
+        now = self.clock.now()
+        if self.lease.renewal_due():
+            self._check_health(now)
+            paused = awaited_clients.in_pause(self, now)
+            self.journal.announce(paused or awaited_clients.at_start(self.open.values(), now, until))
+        due = self.unsent(now)
+        self.mark_sent([t.task_id for t in due if self.publisher.send(t, self.setting, None, self._protection)])
+        self._listen(min(until, now + RENEW_EVERY_S))
+
+    @cached_property
+    def _protection(self) -> Protection | None:
+        """Tells sites the key holder, so that they can refuse it before they describe their data."""
+        if not (self.plan.experiment.sites and self.plan.experiment.secure_aggregation):
+            return None
+        return Protection(public_key=key_holder_client.connect(self.runtime.key_holder).public_key())
+
+    def _check_health(self, now: float) -> None:
+        """Renew the lease and check which workers are alive. If the store was emptied, everything is sent again."""
+        if not self.lease.renew(0):
+            self.liveness.reset()
+            self.mark_all_unsent()
+            self.cursor = START
+            return
+        started, lost = self.liveness.check(self.unanswered(), now)
+        for task in started:
+            self.mark_started(task.task_id, now)
+        for task, reason in lost:
+            self._retry(task, reason)
+
+    def _listen(self, until: float) -> None:
+        """Handle the messages that arrive until then."""
+        for entry in self.runtime.stream.read(self.run, self.cursor, until):
+            self.cursor = entry.id
+            content = read(entry, self.journal, 0)
+            if reason := why_foreign(entry, content, self):
+                self.journal.record_ignored(entry.at, 0, reason)
+            elif isinstance(content, Manifest):
+                self._take_manifest(content, entry.at)
+            elif isinstance(content, TaskFailure):
+                self._take_failure(content, entry.at)
+
+    def _take_manifest(self, manifest: Manifest, at: float) -> None:
+        task = self.open.get(manifest.task_id)
+        if task is None or manifest.run != self.run:
+            return
+        expected = [OUTPUTS[task.kind]] if task.kind in OUTPUTS else []
+        is_granted = all(keys.is_output(blob, self.run, task) for blob in manifest.outputs.values())
+        if list(manifest.outputs) == expected and is_granted:
+            self._answer(task, manifest)
+            facts = {"encodes": manifest.encodes, "seconds": manifest.seconds, "worker": manifest.worker}
+            self.journal.record("answered", at, 0, task=manifest.task_id, **facts)
+
+    def _take_failure(self, failure: TaskFailure, at: float) -> None:
+        task = self.open.get(failure.task_id)
+        if task is None or failure.attempt != task.attempt:
+            return
+        if failure.pending and task.site:
+            self._postpone(task, failure.message)
+        elif failure.code == "client":
+            reason = refusal(failure.message)
+            if "this worker uses 0.3." in reason and self.plan.experiment.defaults != "0.3":
+                reason = f'{reason.removesuffix(")")}, or add defaults: "0.3" to the experiment)'
+            self._answer(task, reason)
+            if task.site and is_refusal(failure, task.site):
+                self.refuse(task.site, reason, self.journal, at)
+        else:
+            recent = [before for before in self.failures[task.task_id] if before > at - self.start_s]
+            self.failures[task.task_id] = [*recent, at]
+            self._retry(task, failure.message)
+
+    def _answer(self, task: OpenTask, answer: Manifest | str) -> None:
+        del self.open[task.task_id]
+        self.answers[task.task_id] = answer
+
+    def _retry(self, task: OpenTask, reason: str) -> None:
+        """Begin a new attempt, or give the task up after the last one.
+
+        At a site only failures within `start_s` count, because an outage loses tasks and lets their grants expire.
+        """
+        if (len(self.failures[task.task_id]) if task.site else task.attempt) >= ATTEMPTS:
+            self.expired[task.task_id] = self.open.pop(task.task_id)
+            self.given_up.append(f"{task.kind} failed at {task.site or 'the pool'} ({ATTEMPTS} attempts): {reason}")
+        elif task.attempt >= ATTEMPTS:
+            self._postpone(task, reason)
+        else:
+            again = Resent(version=0, task_id=task.task_id, attempt=task.attempt + 1, reason=reason)
+            self.mark_resent(again, self.clock.now())
+
+    def _postpone(self, task: OpenTask, reason: str) -> None:
+        decision, now = postponed(task, 0, reason), self.clock.now()
+        record_postponed(self, self.journal, decision, now)
+        self.postpone(decision, now)

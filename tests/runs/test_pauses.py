@@ -1,0 +1,151 @@
+"""A site that is away for a night pauses a run that needs it, in virtual time."""
+
+from math import inf
+
+import pytest
+
+from quorate.orchestrator.engine.startup_tasks import ABSENT_S
+from quorate.orchestrator.experiment.loader import plan
+from quorate.orchestrator.experiment.preflight import floor_warnings
+from quorate.schemas.base import canonical
+from quorate.schemas.errors import ConfigError
+from quorate.schemas.experiment import WEEK_S, Setting
+from tests.support.hospitals import NIGHT_S, Federation, Trouble, assert_sites_survive_crashes, federated, painted
+from tests.support.small_runs import events
+from tests.support.toys import ToyBackbone
+
+TWO_OF_THREE = {"quorum": 2, "floor": 2}
+
+
+@pytest.fixture(scope="module")
+def images(tmp_path_factory):
+    return painted(tmp_path_factory.mktemp("images"))
+
+
+@pytest.fixture(scope="module")
+def undisturbed(images, tmp_path_factory):
+    return Federation(tmp_path_factory.mktemp("undisturbed"), images).run(federated()).report
+
+
+def began(outcome):
+    return outcome.commit.began
+
+
+@pytest.mark.parametrize(("kind", "base"), [("describe", 0), ("train", 0), ("evaluate", 1), ("evaluate", 3)])
+def test_a_night_away_changes_neither_model_nor_scores(images, tmp_path, undisturbed, kind, base):
+    sites = Federation(tmp_path, images, [Trouble("south", kind, base)])
+    outcome = sites.run(federated())
+    report = outcome.report
+    assert (report.status, report.adapter_sha256) == ("finished", undisturbed.adapter_sha256)
+    assert (report.accuracy, report.ledger, report.best) == (undisturbed.accuracy, undisturbed.ledger, undisturbed.best)
+    (paused,) = events(outcome.events, "paused")
+    assert paused.facts == {"sites": ["south"], "reason": "waiting for south (no answer)"}
+    assert report.virtual_seconds >= NIGHT_S and not events(outcome.events, "retried", "lost", "unevaluated")
+    assert len(sites.done) == 3 + 1 + 3 * 3 + 3 * 4, "describe, init, train and evaluate, each once"
+    assert len(sites.sent) - len(sites.done) <= 2, "only tasks whose grants have expired are sent again"
+
+
+def test_another_site_makes_version_0_if_the_first_has_left(images, tmp_path, undisturbed):
+    outcome = Federation(tmp_path, images, [Trouble("east", "init")]).run(federated())
+    assert (began(outcome), outcome.report.adapter_sha256) == (2 * ABSENT_S, undisturbed.adapter_sha256)
+
+
+def test_a_site_that_leaves_while_it_encodes_is_waited_for(images, tmp_path, monkeypatch):
+    monkeypatch.setattr(ToyBackbone, "is_slow", True, raising=False)
+    monkeypatch.setattr("quorate.orchestrator.engine.startup.VirtualClock", type(None))  # only real runs encode first
+    sites = Federation(tmp_path, images, [Trouble("south", "encode")])
+    outcome = sites.run(federated({"versions": 1}))
+    assert began(outcome) >= NIGHT_S and outcome.report.status == "finished"
+    assert ("south", "encode") in {(site, task.kind) for site, task in sites.done}
+
+
+@pytest.mark.parametrize("kind", ["describe", "train"])
+def test_masked_logistic_waits_for_a_site_that_its_floor_does_not_need(images, tmp_path, kind):
+    made = federated(TWO_OF_THREE | {"versions": 1}, secure_aggregation=True)
+    outcome = Federation(tmp_path / "away", images, [Trouble("south", kind)]).run(made)
+    assert outcome.report.ledger["south"].accepted == 1 and not outcome.report.warnings
+    assert outcome.report.adapter_sha256 == Federation(tmp_path / "there", images).run(made).report.adapter_sha256
+
+
+def test_a_pause_spends_no_privacy_budget(images, tmp_path):
+    made = federated({"max_staleness": 0}, method="fedavg", privacy={"epsilon": 8, "participations": 3})
+    sites = Federation(tmp_path, images, [Trouble("south", "train", 1)])
+    report = sites.run(made).report
+    assert (report.version, report.privacy.participations) == (3, 3)
+    assert sum(task.kind == "train" for _, task in sites.done) == 3 * 3
+
+
+def test_a_run_that_does_not_need_a_site_finishes_and_leaves_it_the_model(images, tmp_path):
+    away = Trouble("south", "train", 1)
+    sites = Federation(tmp_path, images, [away])
+    outcome = sites.run(federated(TWO_OF_THREE))
+    assert outcome.report.status == "finished" and not events(outcome.events, "paused")
+    morning = sites.runtime()
+    morning.bus.clock.wait(away.until)
+    morning.stream.read("r", "0", away.until)
+    (answer,) = [e for e in morning.stream.read("r", "0", away.until) if e.author == "manifest"]
+    assert '"v3-evaluate-south"' in answer.body and "accuracy" in answer.body
+
+
+def test_sites_get_the_last_version_without_a_last_evaluation(images, tmp_path):
+    sites = Federation(tmp_path, images)
+    outcome = sites.run(federated({"versions": 1}, evaluate={"every": 0, "final": False}))
+    assert [(task.kind, task.base, task.clients) for _, task in sites.done[-3:]] == [("evaluate", 1, ())] * 3
+    assert {e.version for e in events(outcome.events, "evaluated")} == {0}
+
+
+def test_a_run_with_its_quorum_does_not_wait_all_of_start_s(images, tmp_path):
+    outcome = Federation(tmp_path, images, [Trouble("south", "describe")]).run(federated(TWO_OF_THREE))
+    assert began(outcome) == ABSENT_S and events(outcome.events, "described")[0].facts["missing"] == ["south"]
+
+
+def test_it_does_if_the_absent_site_may_have_other_classes(tmp_path):
+    images = painted(tmp_path / "images")
+    (images / "east" / "amber").rename(images / "east" / "yellow")
+    outcome = Federation(tmp_path, images, [Trouble("south", "describe", seconds=300)]).run(federated(TWO_OF_THREE))
+    assert began(outcome) == 300 and "south" in outcome.report.ledger
+
+
+@pytest.mark.parametrize("pause_s", [0, 3600])
+def test_after_pause_s_the_run_fails_and_can_be_resumed_with_a_longer_deadline(images, tmp_path, undisturbed, pause_s):
+    sites = Federation(tmp_path, images, [Trouble("south", "train", 1, inf)])
+    report = sites.run(federated(pause_s=pause_s)).report
+    assert (report.status, report.version) == ("failed", 1) and report.reason.endswith("the run can be resumed")
+    assert pause_s < report.virtual_seconds <= pause_s + 5 * 60
+    sites.troubles = ()
+    sites.queues.clear()
+    assert sites.run(federated(pause_s=pause_s)).report.status == "failed", "only on request"
+    with pytest.raises(ConfigError, match="exists with another experiment"):
+        sites.run(federated({"deadline_s": 30}))
+    assert sites.run(federated({"deadline_s": 120})).report.adapter_sha256 == undisturbed.adapter_sha256
+    assert sites.done[-1][1].deadline_s == 120
+
+
+def test_a_site_whose_tasks_fail_is_not_absent(images, tmp_path):
+    broken = Trouble("south", "train", 1, inf, {"code": "client", "message": "the update is not finite (lower lr)"})
+    outcome = Federation(tmp_path, images, [broken]).run(federated())
+    assert outcome.report.status == "failed" and len(events(outcome.events, "retried")) == 3
+    assert "(lower lr)" in outcome.report.reason and "lower rounds.floor" not in outcome.report.reason
+
+
+def test_a_site_without_its_store_is_absent(images, tmp_path, undisturbed):
+    cut_off = Trouble("south", "train", 1, 3600, {"code": "infra", "message": "the store does not answer"})
+    outcome = Federation(tmp_path, images, [cut_off]).run(federated())
+    assert outcome.report.adapter_sha256 == undisturbed.adapter_sha256
+    assert len(events(outcome.events, "resent", "postponed", "paused")) == 2 + 1 + 1
+
+
+def test_a_pause_survives_crashes(images, tmp_path, sweep):
+    def prepare(root):
+        return Federation(root, images, [Trouble("south", "train", 0)])
+
+    assert_sites_survive_crashes(prepare, federated({"versions": 2}), tmp_path, sweep)
+
+
+def test_workers_and_hashes_do_not_see_pause_s():
+    assert b"pause_s" not in canonical(federated(pause_s=WEEK_S)) + canonical(Setting(experiment=federated(pause_s=5)))
+
+
+def test_check_warns_if_the_floor_needs_every_site():
+    (warning,) = floor_warnings(plan(federated()))
+    assert "pauses while one is away" in warning and not list(floor_warnings(plan(federated(TWO_OF_THREE))))

@@ -1,0 +1,179 @@
+"""Sites with real workers behind queues, in virtual time. They go away for hours, refuse, and wait for approvals."""
+
+import contextlib
+from collections import defaultdict
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass, field
+from math import inf
+from pathlib import Path
+from typing import Any
+
+from quorate.infra.blobs import FileBlobs
+from quorate.infra.clock import Clock, VirtualClock
+from quorate.infra.runtime import Runtime
+from quorate.infra.state import FileState
+from quorate.infra.stream import Entry, FileStream
+from quorate.orchestrator import run as runs
+from quorate.orchestrator.api.functions import read
+from quorate.orchestrator.experiment.loader import plan
+from quorate.orchestrator.storage.commits import Commits
+from quorate.orchestrator.storage.run_folder import Outcome
+from quorate.schemas.experiment import Data, Experiment, SiteData
+from quorate.schemas.messages import Grant, Task, TaskFailure
+from quorate.schemas.run_records import Event
+from quorate.workers.execution.site import Site
+from quorate.workers.execution.worker import Worker
+from tests.support.crashes import NEVER, places
+from tests.support.embedded import Fuse, Fused, Killed, ignore
+from tests.support.run_audit import whole
+from tests.support.tiers import Sweep
+from tests.support.toys import paint
+
+SITES = ("east", "north", "south")
+BACKBONE = "tests.support.toys:ToyBackbone"
+NIGHT_S = 8 * 3600.0
+ALL_THREE = {"versions": 3, "in_flight": 3, "quorum": 3, "floor": 3}
+REFUSES = {"code": "client", "refused": True, "message": "the policy allows only ridge"}
+PENDING = {"code": "client", "refused": True, "pending": True, "message": "the owner has not approved it yet"}
+
+
+def painted(root: Path) -> Path:
+    """A folder with the images of each site, and of `west`."""
+    return paint(root, domains=(*SITES, "west"), per_class=5)
+
+
+def federated(rounds: dict[str, Any] | None = None, **changes: Any) -> Experiment:
+    """`logistic` at three sites, all of which each round needs."""
+    document = {"sites": SITES, "model": BACKBONE, "method": "logistic", "evaluate": {"every": 1}}
+    return read(document | {"rounds": ALL_THREE | (rounds or {})} | changes, "r", {})
+
+
+@dataclass
+class Trouble:
+    """From its first task of this kind and base on, a site is away, or answers each task with a failure."""
+
+    site: str
+    kind: str
+    base: int = 0
+    seconds: float = NIGHT_S
+    failure: dict[str, Any] | None = None
+    until: float = -inf
+
+
+@dataclass
+class Federation:
+    """What outlives a loop. queues: tasks, and when their grants expire. done: tasks that workers have executed."""
+
+    root: Path
+    images: Path
+    troubles: Iterable[Trouble] = ()
+    queues: dict[str, list[tuple[Task, float]]] = field(default_factory=lambda: defaultdict(list))
+    sent: list[Task] = field(default_factory=list)
+    done: list[tuple[str, Task]] = field(default_factory=list)
+
+    def run(
+        self,
+        experiment: Experiment,
+        *,
+        fuse: Fuse | None = None,
+        watch: Callable[[Event], None] = ignore,
+        reopen: bool = False,
+    ) -> Outcome:
+        """Start or continue the run `r`, and audit it."""
+        outcome = runs.execute(plan(experiment), self.runtime(fuse), "r", watch, reopen=reopen)
+        whole(Commits("r", FileBlobs(self.root / "blobs")))
+        return outcome
+
+    def stop_at(self, experiment: Experiment, version: int) -> None:
+        """Kill the loop when it has committed a version."""
+
+        def watch(event: Event) -> None:
+            if (event.event, event.version) == ("committed", version):
+                raise Killed
+
+        with contextlib.suppress(Killed):
+            self.run(experiment, watch=watch)
+
+    def runtime(self, fuse: Fuse | None = None) -> Runtime:
+        """The stores and the bus of a new loop."""
+        bus = Bus(self, fuse or Fuse(NEVER))
+        stream: Any = Fused(bus.stream, bus.fuse, "append", "trim")
+        stream.read = bus.read
+        blobs: Any = Fused(bus.blobs, bus.fuse, "put", "delete")
+        blobs.grant = bus.grant
+        return Runtime(blobs, bus.state, stream, bus, key_holder=f"file:{self.root}/key-holder")
+
+
+class Bus:
+    """The sites work off their queues whenever the loop reads its stream."""
+
+    def __init__(self, federation: Federation, fuse: Fuse) -> None:
+        self.federation, self.fuse, root = federation, fuse, federation.root
+        self.clock: Clock = VirtualClock()
+        self.stream, self.state = FileStream(root / "state", self.clock), FileState(root / "state")
+        self.blobs = FileBlobs(root / "blobs")
+        self.lifetimes: dict[str, float] = {}
+        self.workers: dict[str, Worker] = {}
+
+    def grant(self, key: str, method: Any, ttl_s: float) -> Grant:
+        self.lifetimes[key] = ttl_s
+        return self.blobs.grant(key, method, ttl_s)
+
+    def send(self, task: Task, site: str) -> None:
+        now = self.clock.now()
+        for trouble in self.federation.troubles:
+            if (trouble.site, trouble.kind, trouble.base, trouble.until) == (site, task.kind, task.base, -inf):
+                trouble.until = now + trouble.seconds
+        self.federation.sent.append(task)
+        self.federation.queues[site].append((task, now + self.lifetimes[task.setting.blob.key]))
+
+    def read(self, run: str, after: str, until: float) -> list[Entry]:
+        now = self.clock.now()
+        for site, queue in sorted(self.federation.queues.items()):
+            trouble = next((t for t in self.federation.troubles if t.site == site and now < t.until), None)
+            while queue and (trouble is None or trouble.failure):
+                self._work(site, *queue.pop(0), trouble.failure if trouble else None)
+        return self.stream.read(run, after, min([until, *(t.until for t in self.federation.troubles if now < t.until)]))
+
+    def _work(self, site: str, task: Task, expires: float, failure: dict[str, Any] | None) -> None:
+        if self.clock.now() > expires:
+            failure = {"code": "grant", "message": "the grant has expired"}
+        if failure:
+            said = TaskFailure(run=task.run, task_id=task.task_id, attempt=task.attempt, **failure)
+            self.stream.append(task.run, "failure", said.model_dump_json())
+        else:
+            self.federation.done.append((site, task))
+            self._worker(site).handle(task.model_dump_json())
+
+    def _worker(self, name: str) -> Worker:
+        if name not in self.workers:
+            root, data = self.federation.root, Data(params={"root": str(self.federation.images / name)})
+            site = Site(name, SiteData(data=data, private=root / name, plugins=(BACKBONE,)))
+            self.workers[name] = Worker(
+                name=name, stream=self.stream, state=self.state, cache=root / "cache", site=site
+            )
+        return self.workers[name]
+
+    def backlog(self, site: str) -> int:
+        return len(self.federation.queues[site])
+
+    def waiting(self, site: str) -> str:
+        return f"{self.backlog(site)} waiting"
+
+
+def assert_sites_survive_crashes(
+    prepare: Callable[[Path], Federation], made: Experiment, root: Path, sweep: Sweep
+) -> None:
+    """Killed at any operation, the run ends with the model, the ledger and the news of the sites of one that is not."""
+
+    def facts(outcome: Outcome) -> object:
+        news = [e.event for e in outcome.events if e.event in ("paused", "resumed", "refused", "invited", "joined")]
+        return outcome.report.status, outcome.report.adapter_sha256, outcome.report.ledger, news
+
+    fuse = Fuse(NEVER)
+    expected = facts(prepare(root / "whole").run(made, fuse=fuse))
+    for place, after in sweep(places(NEVER - fuse.left, 24)):
+        federation = prepare(root / str(place))
+        with contextlib.suppress(Killed):
+            federation.run(made, fuse=Fuse(place, after))
+        assert facts(federation.run(made)) == expected, f"killed at operation {place}, {after=}"
