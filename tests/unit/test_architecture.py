@@ -39,6 +39,7 @@ FOLDERS: dict[str, tuple[str, ...]] = {
     "export": ("formatting", "privacy", "reports", "storage"),
     "run": ("experiment", "engine", "monitoring", "reports", "storage"),
     "api": ("experiment", "export", "formatting", "monitoring", "privacy", "reports", "run", "status_line", "storage"),
+    "service": ("api", "experiment", "formatting", "monitoring", "run", "storage"),
 }
 """What each part of the orchestrator may import of the others. `cli` may import all of them."""
 

@@ -1,0 +1,48 @@
+"""`quorate service`. Never imports torch."""
+
+import contextlib
+import time
+
+import click
+import structlog
+
+from quorate.infra import logs, settings
+from quorate.orchestrator.service.spool import Service, Spool
+from quorate.orchestrator.service.supervisor import Supervisor
+
+POLL_S = 0.5
+
+log = structlog.get_logger()
+
+
+@click.command()
+@click.option(
+    "--max-runs",
+    type=click.IntRange(1, 256),
+    default=4,
+    show_default=True,
+    help="Runs at a time, paused ones included. Others wait for their turn.",
+)
+def service(max_runs: int) -> None:
+    """Run what `quorate submit` hands over in this folder, and resume unfinished runs.
+
+    It needs the settings of `quorate run`. `quorate up` starts it for you.
+    """
+    environment, spool = settings.read(), Spool()
+    logs.setup(environment.log, json=environment.log_json)
+    supervisor = Supervisor(spool, max_runs)
+    with spool.as_service(Service(bus=environment.bus.partition(":")[0], max_runs=max_runs)):
+        log.info("service ready", folder=str(spool.folder.absolute()), max_runs=max_runs)
+        with contextlib.suppress(KeyboardInterrupt):
+            while True:
+                _step(supervisor)
+        supervisor.stop()
+
+
+def _step(supervisor: Supervisor) -> None:
+    try:
+        supervisor.step(time.monotonic())
+    except OSError as e:  # a full disk must not stop the loops that run
+        log.error("the spool cannot be used", error=str(e))
+        time.sleep(10 * POLL_S)
+    time.sleep(POLL_S)

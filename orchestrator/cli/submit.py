@@ -1,0 +1,58 @@
+"""`quorate submit`."""
+
+from pathlib import Path
+
+import click
+
+from quorate.infra import logs
+from quorate.orchestrator.api.starting_message import print_starting
+from quorate.orchestrator.cli.options import EXPERIMENT, RUN_NAME, SET
+from quorate.orchestrator.formatting import print_error
+from quorate.orchestrator.service.spool import Job, Service, Spool, Submission
+from quorate.schemas.errors import ConfigError
+
+
+@click.command()
+@click.argument("experiment", type=EXPERIMENT, required=False)
+@RUN_NAME
+@click.option("--resume", metavar="RUN", help="Let the service continue a stored run, without its file.")
+@SET
+def submit(experiment: Path | None, name: str | None, resume: str | None, overrides: tuple[str, ...]) -> None:
+    """Hand an EXPERIMENT to the service of this folder, and print the name of its run.
+
+    While that run is unfinished, the same command continues it, also with more sites, more versions or a longer
+    deadline.
+    """
+    if (experiment is None) == (resume is None) or (resume and (name or overrides)):
+        raise ConfigError("give an experiment file, or only --resume RUN")
+    spool = Spool()
+    service = spool.service()
+    if service is None:
+        raise ConfigError("no service runs in this folder", hint="start `quorate up` or `quorate service` here")
+    if experiment is None:
+        job, outcome = _resume(spool.job(resume or ""))
+    else:
+        job, outcome = _submit(spool, service, experiment, name, overrides)
+    click.echo(job.name)
+    click.echo(f"run {job.name} {outcome}; follow it with: quorate watch {job.name}", err=True)
+
+
+def _resume(job: Job) -> tuple[Job, str]:
+    if job.is_open():
+        return job, "was submitted before"
+    job.submit(Submission(), is_first=not job.exists())
+    return job, "is submitted"
+
+
+def _submit(
+    spool: Spool, service: Service, file: Path, name: str | None, overrides: tuple[str, ...]
+) -> tuple[Job, str]:
+    print_starting(file, overrides)
+    from quorate.orchestrator.experiment.loader import read_experiment  # noqa: PLC0415
+    from quorate.orchestrator.service import submission  # noqa: PLC0415
+
+    logs.setup("error")
+    plan = submission.checked(read_experiment(file, overrides), service)
+    for warning in plan.warnings:
+        print_error(f"warning: {warning}")
+    return submission.submit(spool, plan, name)

@@ -1,0 +1,45 @@
+"""`quorate watch`. Never imports torch."""
+
+import sys
+
+import click
+from rich.console import Console
+
+from quorate.orchestrator.cli.options import REPORT_JSON, VERBOSE
+from quorate.orchestrator.cli.run import print_result
+from quorate.orchestrator.formatting import print_error
+from quorate.orchestrator.service.follower import Follower
+from quorate.orchestrator.service.spool import Spool
+from quorate.orchestrator.storage.run_folder import FOLDER, REPORT, read_report
+from quorate.schemas.errors import ConfigError
+
+
+@click.command()
+@click.argument("name")
+@REPORT_JSON
+@VERBOSE
+def watch(name: str, as_json: bool, verbose: bool) -> None:
+    """Show the submitted run NAME until it ends, as `quorate run` does. Ctrl-C leaves it running."""
+    spool = Spool()
+    job = spool.job(name)
+    if job.exists():
+        _follow(Follower(spool, job, Console(stderr=True, quiet=as_json, force_jupyter=False), verbose=verbose))
+    elif not (FOLDER / name / REPORT).exists():
+        raise ConfigError(f"no run {name!r} was submitted in this folder", hint="quorate runs lists all runs")
+    report = read_report(FOLDER / name / REPORT)
+    print_result(report, FOLDER / name, as_json=as_json, verbose=verbose)
+    if report.status != "finished":
+        sys.exit(1)
+
+
+def _follow(follower: Follower) -> None:
+    """Show a run until it has a result; otherwise exit."""
+    try:
+        ending = follower.follow()
+    except KeyboardInterrupt:
+        name = follower.job.name
+        print_error(f"run {name} goes on; follow it with: quorate watch {name}")
+        sys.exit(130)
+    if ending.error:
+        print_error(ending.error)
+        sys.exit(ending.exit_code)

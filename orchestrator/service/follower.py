@@ -1,0 +1,87 @@
+"""Shows a submitted run from what its loops leave in the spool. It only reads. Never imports torch."""
+
+import time
+from collections.abc import Iterator
+from contextlib import ExitStack, suppress
+
+from pydantic import ValidationError
+from rich.console import Console
+
+from quorate.orchestrator.formatting import counted, one_line, print_lines
+from quorate.orchestrator.monitoring.broadcast import Broadcast
+from quorate.orchestrator.monitoring.progress_display import ProgressDisplay
+from quorate.orchestrator.service.spool import Ending, Job, Progress, Spool
+from quorate.schemas.run_records import Event
+
+POLL_S = 0.2
+
+
+def obstacle(spool: Spool, job: Job) -> str:
+    """What an open job waits for while it has no loop; empty if it has one, or gets one in a moment."""
+    if job.has_loop():
+        return ""
+    service = spool.service()
+    if service is None:
+        return "the service, which does not run (quorate up or quorate service starts it)"
+    if problem := job.problem():
+        return f"a restart ({problem})"
+    is_full = sum(other.has_loop() for other in spool.jobs()) >= service.max_runs
+    return f"its turn (the service takes {counted(service.max_runs, 'run')} at a time)" if is_full else ""
+
+
+class Follower:
+    """Follows one job. offset: how many bytes of its events were shown."""
+
+    def __init__(self, spool: Spool, job: Job, console: Console, *, verbose: bool) -> None:
+        self.spool, self.job, self.console, self.verbose = spool, job, console, verbose
+        self.offset, self.obstacle = 0, ""
+        self.waiting: Event | None = None
+
+    def follow(self) -> Ending:
+        """Show the run until it has ended. Raises ConfigError, KeyboardInterrupt."""
+        with ExitStack() as stack:
+            display, broadcast = None, Broadcast()
+            while True:
+                ending = self._ending()  # first, so that the last events are shown too
+                if progress := self.job.progress():
+                    if display is None:
+                        display = ProgressDisplay(
+                            progress.experiment, self.job.name, self.console, progress.versions, verbose=self.verbose
+                        )
+                        broadcast = Broadcast(stack.enter_context(display).watch)
+                    display.experiment, display.versions = progress.experiment, progress.versions
+                    for event in self._news(progress):
+                        broadcast.watch(event)
+                if ending:
+                    return ending
+                self._show_obstacle(broadcast)
+                time.sleep(POLL_S)
+
+    def _ending(self) -> Ending | None:
+        ending = self.job.ending()
+        if ending is None and self.job.is_cancelled() and self.spool.service() is None:
+            return Ending(submission="", error=f"run {self.job.name} was cancelled")
+        return ending
+
+    def _news(self, progress: Progress) -> Iterator[Event]:
+        """The events since the last call, and for whom the run waits now."""
+        with suppress(FileNotFoundError), self.job.events.open("rb") as file:
+            file.seek(self.offset)
+            for line in file:
+                if not line.endswith(b"\n"):
+                    break
+                self.offset += len(line)
+                with suppress(ValidationError):  # a loop was killed within this line
+                    yield Event.model_validate_json(line)
+        if progress.waiting and progress.waiting != self.waiting:
+            self.waiting = progress.waiting
+            yield progress.waiting
+
+    def _show_obstacle(self, broadcast: Broadcast) -> None:
+        found = one_line(obstacle(self.spool, self.job))
+        if found and found != self.obstacle:
+            print_lines(self.console, f"run {self.job.name} waits for {found}", wrap=self.console.is_terminal)
+        if found:
+            facts = {"who": [found], "more": 0, "left_s": 0.0, "paused": True}
+            broadcast.watch(Event(event="waiting", at=0.0, wall=time.time(), version=0, facts=facts))
+        self.obstacle = found

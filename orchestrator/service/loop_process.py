@@ -1,0 +1,120 @@
+"""The process that runs one submitted run for the service, and leaves its progress in the spool."""
+
+import contextlib
+import os
+import signal
+import sys
+import threading
+import time
+from pathlib import Path
+from typing import TYPE_CHECKING, BinaryIO
+
+from quorate.infra import logs, settings
+from quorate.infra.runtime import connect_state
+from quorate.orchestrator.formatting import one_line
+from quorate.orchestrator.service.spool import Ending, Job, Progress, Submission
+from quorate.orchestrator.service.supervisor import OUTAGE
+from quorate.schemas.base import canonical
+from quorate.schemas.errors import BlobCorrupt, BlobMissing, ConfigError, DataError, QuorateError, SettingsError
+from quorate.schemas.evaluations import Evaluations, mean
+from quorate.schemas.experiment import Experiment
+from quorate.schemas.run_records import Event
+from quorate.schemas.validation_errors import parse
+
+if TYPE_CHECKING:
+    from quorate.orchestrator.experiment.plan import Plan
+
+POLL_S = 0.5
+
+FINAL = (ConfigError, DataError, BlobCorrupt, BlobMissing)
+"""Errors that no restart mends, except a SettingsError: a server may refuse us until it is set up."""
+
+
+class Feed:
+    """Writes the events of a loop and its progress into the spool."""
+
+    def __init__(self, job: Job, file: BinaryIO, plan: "Plan") -> None:
+        self.job, self.file, self.evaluations = job, file, Evaluations()
+        now = {"experiment": plan.experiment, "versions": plan.versions, "waiting": None}
+        before = job.progress()
+        self.progress = before.model_copy(update=now) if before else Progress.model_validate(now)
+        self.written: Progress | None = None
+        file.write(b"\n")  # the loop before this one may have been killed within a line
+
+    def watch(self, event: Event) -> None:
+        """Take in the next event."""
+        if event.event != "waiting":
+            self.file.write(canonical(event) + b"\n")
+        self.progress = self.progress.model_copy(update=self._changes(event))
+        if self.progress != self.written and event.event != "away":  # the store may yet refuse the experiment
+            self.job.set_progress(self.progress)
+            self.written = self.progress
+
+    def _changes(self, event: Event) -> dict[str, object]:
+        if event.event == "waiting":
+            return {"waiting": event}
+        if event.event in ("started", "loaded", "committed"):
+            return {"version": event.version, "last": event.wall, "waiting": None}
+        if (evaluation := self.evaluations.add(event)) and (known := evaluation.clients.values()):
+            self.evaluations.forget_before(evaluation.version)
+            return {"mean": mean(known), "worst": min(known)}
+        return {}
+
+
+def run(job: Job) -> int:
+    """Run the last submission of a job; the exit code for the supervisor. Raises KeyboardInterrupt."""
+    submission = job.submission()
+    try:
+        _launch(job, submission)
+    except (QuorateError, OSError) as e:
+        sys.stderr.write(f"{one_line(getattr(e, 'message', e))}\n")
+        if not isinstance(e, FINAL) or isinstance(e, SettingsError):
+            return OUTAGE
+        job.end(Ending(submission=submission.id, error=str(e), exit_code=e.exit_code))
+    else:
+        job.end(Ending(submission=submission.id))
+    return 0
+
+
+def _launch(job: Job, submission: Submission) -> None:
+    from quorate.orchestrator.api import launcher  # noqa: PLC0415 (torch takes seconds, and the threads must not wait)
+
+    experiment = None if submission.experiment is None else parse(Experiment, submission.experiment, job.name)
+    with job.events.open("ab", buffering=0) as file:
+        launcher.launch(
+            experiment, name=job.name, resume=job.name, standby=True, observer=lambda plan: Feed(job, file, plan).watch
+        )
+
+
+def _end_with_service() -> None:
+    """End this process when the service has, which closes our stdin. To the run that is a crash, which it survives."""
+    while os.read(0, 1):
+        pass
+    os._exit(1)
+
+
+def _pass_on_cancellation(job: Job) -> None:
+    """Wait until the job is cancelled, and then tell the loop through its state store."""
+    while True:
+        with contextlib.suppress(QuorateError, OSError):
+            if job.is_cancelled():
+                return connect_state(settings.read()).flag(job.name, "cancel")
+        time.sleep(POLL_S)
+
+
+def main(folder: str) -> int:
+    """Be the loop of the job in a folder; the exit code."""
+    job = Job(Path(folder))
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    threading.Thread(target=_end_with_service, daemon=True).start()
+    logs.setup("error")  # the journal has the warnings of a worker in this process
+    try:
+        with job.as_loop():
+            threading.Thread(target=_pass_on_cancellation, args=(job,), daemon=True).start()
+            return run(job)
+    except KeyboardInterrupt:
+        return OUTAGE
+
+
+if __name__ == "__main__":
+    sys.exit(main(sys.argv[1]))

@@ -1,0 +1,221 @@
+"""The folder through which `submit`, `watch`, `cancel` and `runs` talk to the service. It holds no secret.
+
+service.lock, service.json    locked while the service runs; what it says of itself
+runs/<run>/submission.json    what was submitted last
+runs/<run>/cancelled          the id of a submission that is to stop
+runs/<run>/loop.lock          locked while a loop runs; loop.log has its output
+runs/<run>/events.jsonl       the events of all its loops; progress.json sums them up
+runs/<run>/problem            why the last loop has stopped, until the next one starts
+runs/<run>/ending.json        how a submission has ended
+"""
+
+import os
+import secrets
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any, TypeVar
+
+from pydantic import Field, ValidationError
+
+from quorate.infra import files
+from quorate.infra.file_locks import locked
+from quorate.orchestrator.storage.commits import LARGEST_EXPERIMENT
+from quorate.orchestrator.storage.keys import is_run_name, valid_run_name
+from quorate.schemas.base import Frozen, canonical
+from quorate.schemas.errors import ConfigError
+from quorate.schemas.experiment import Experiment
+from quorate.schemas.run_records import Event
+
+FOLDER = Path(".quorate/service")
+
+Record = TypeVar("Record", bound=Frozen)
+
+
+class Service(Frozen):
+    """A running service. bus: the scheme of its QUORATE_BUS. max_runs: how many loops it runs at a time."""
+
+    bus: str
+    max_runs: int
+
+
+class Submission(Frozen):
+    """A request to run. experiment: null continues the stored run. at: Unix seconds."""
+
+    experiment: dict[str, Any] | None = None
+    id: str = Field(default_factory=lambda: secrets.token_hex(8))
+    at: float = Field(default_factory=time.time)
+
+
+class Progress(Frozen):
+    """How far a run is. last: Unix seconds of its last version. waiting: the event that says for whom it waits.
+
+    mean, worst: the accuracies of the clients at the last version that was evaluated.
+    """
+
+    experiment: Experiment
+    versions: int
+    version: int = 0
+    last: float | None = None
+    mean: float | None = None
+    worst: float | None = None
+    waiting: Event | None = None
+
+
+class Ending(Frozen):
+    """The end of a submission. With an error it has no result in `runs/`."""
+
+    submission: str
+    error: str = ""
+    exit_code: int = 1
+
+
+@dataclass(frozen=True)
+class Job:
+    """The files of one submitted run. Methods that read raise ConfigError if a submission is damaged."""
+
+    folder: Path
+
+    @property
+    def name(self) -> str:
+        """The name of the run."""
+        return self.folder.name
+
+    @property
+    def events(self) -> Path:
+        """The file of its events."""
+        return self.folder / "events.jsonl"
+
+    @property
+    def log(self) -> Path:
+        """The file with the output of its loops."""
+        return self.folder / "loop.log"
+
+    def exists(self) -> bool:
+        """Whether the run was submitted."""
+        return (self.folder / "submission.json").exists()
+
+    def submit(self, submission: Submission, *, is_first: bool) -> None:
+        """Hand a submission over. Raises FileExistsError if it is not the first one after all."""
+        self.folder.mkdir(parents=True, exist_ok=True)
+        if not is_first and self.ending():
+            self.events.unlink(missing_ok=True)
+
+        def move(temporary: str, path: str | Path) -> None:
+            with open(temporary, "rb+") as file:
+                os.fsync(file.fileno())  # it must survive a power cut
+            (files.move_once if is_first else os.replace)(temporary, path)
+
+        files.write_whole(self.folder / "submission.json", canonical(submission), move)
+
+    def submission(self) -> Submission:
+        """What was submitted last."""
+        path = self.folder / "submission.json"
+        if found := _read(path, Submission):
+            return found
+        raise ConfigError(f"{path} cannot be read", hint=f"remove it, and submit again with --name {self.name}")
+
+    def progress(self) -> Progress | None:
+        """How far the run is; None before its first event."""
+        return _read(self.folder / "progress.json", Progress)
+
+    def set_progress(self, progress: Progress) -> None:
+        """Say how far the run is."""
+        files.write_whole(self.folder / "progress.json", canonical(progress))
+
+    def ending(self) -> Ending | None:
+        """How the last submission has ended, or None."""
+        found = _read(self.folder / "ending.json", Ending)
+        return found if found and found.submission == self.submission().id else None
+
+    def end(self, ending: Ending) -> None:
+        """Say how a submission has ended."""
+        files.write_whole(self.folder / "ending.json", canonical(ending))
+
+    def is_open(self) -> bool:
+        """Whether the run was submitted and has not ended."""
+        return self.exists() and self.ending() is None
+
+    def cancel(self) -> None:
+        """Ask the last submission to stop."""
+        files.write_whole(self.folder / "cancelled", self.submission().id.encode())
+
+    def is_cancelled(self) -> bool:
+        """Whether the last submission is to stop."""
+        return _text(self.folder / "cancelled") == self.submission().id
+
+    def problem(self) -> str:
+        """Why the last loop has stopped, until the next one starts; else empty."""
+        return _text(self.folder / "problem")
+
+    def set_problem(self, problem: str) -> None:
+        """Say why the last loop has stopped."""
+        files.write_whole(self.folder / "problem", problem.encode())
+
+    def has_loop(self) -> bool:
+        """Whether a loop of the service works on the run."""
+        return _is_locked(self.folder / "loop.lock")
+
+    @contextmanager
+    def as_loop(self) -> Iterator[None]:
+        """Be the loop of the run while the block runs. Waits for an earlier one that is just ending."""
+        with (self.folder / "loop.lock").open("ab") as lock:
+            while not locked(lock):
+                time.sleep(0.1)
+            yield
+
+
+@dataclass(frozen=True)
+class Spool:
+    """All submitted runs below a folder."""
+
+    folder: Path = FOLDER
+
+    def job(self, name: str) -> Job:
+        """The files of a run, which need not exist. Raises ConfigError if no run can have this name."""
+        return Job(self.folder / "runs" / valid_run_name(name))
+
+    def jobs(self) -> list[Job]:
+        """All submitted runs, by name."""
+        found = sorted(self.folder.glob("runs/*/submission.json"))
+        return [Job(path.parent) for path in found if is_run_name(path.parent.name)]
+
+    def service(self) -> Service | None:
+        """The service of this folder, or None if it does not run."""
+        return _read(self.folder / "service.json", Service) if _is_locked(self.folder / "service.lock") else None
+
+    @contextmanager
+    def as_service(self, service: Service) -> Iterator[None]:
+        """Be the service of this folder while the block runs. Raises ConfigError if there is another one."""
+        self.folder.mkdir(parents=True, exist_ok=True)
+        with (self.folder / "service.lock").open("ab") as lock:
+            if not locked(lock):
+                raise ConfigError("a service runs in this folder already", hint="quorate submit hands it a run")
+            files.write_whole(self.folder / "service.json", canonical(service))
+            yield
+
+
+def _is_locked(path: Path) -> bool:
+    try:
+        with files.open_regular(path) as lock:
+            return not locked(lock, to_look=True)
+    except FileNotFoundError:
+        return False
+
+
+def _text(path: Path) -> str:
+    """The text of a file; empty if there is none. Raises OSError."""
+    try:
+        return files.read_whole(path, LARGEST_EXPERIMENT).decode(errors="replace")
+    except FileNotFoundError:
+        return ""
+
+
+def _read(path: Path, record: type[Record]) -> Record | None:
+    """The record in a file; None if it is missing or damaged, as after a power cut. Raises OSError."""
+    try:
+        return record.model_validate_json(_text(path))
+    except ValidationError:
+        return None

@@ -1,0 +1,85 @@
+"""Checks an experiment and hands it to the service, as a new run or to one that it continues. Needs no secret."""
+
+from quorate.infra import settings
+from quorate.orchestrator import run as runs
+from quorate.orchestrator.api.run_names import numbered
+from quorate.orchestrator.experiment import preflight
+from quorate.orchestrator.experiment.plan import Plan
+from quorate.orchestrator.service.spool import Job, Service, Spool, Submission
+from quorate.orchestrator.storage import more_versions
+from quorate.orchestrator.storage.run_folder import FOLDER, REPORT, read_report
+from quorate.schemas.errors import ConfigError
+from quorate.schemas.experiment import Experiment
+
+
+def checked(experiment: Experiment, service: Service) -> Plan:
+    """The plan of an experiment that this service can run. Raises ConfigError, DataError."""
+    environment = settings.read().model_copy(update={"bus": f"{service.bus}:"})
+    plan = preflight.checked_plan(experiment, environment)
+    if service.bus == "local":
+        preflight.usable_owners(experiment, environment)
+    return plan
+
+
+def submit(spool: Spool, plan: Plan, name: str | None) -> tuple[Job, str]:
+    """Hand an experiment over; its job, and what becomes of the run. Raises ConfigError."""
+    while True:
+        job = _choose(spool, plan.experiment, name)
+        try:
+            return job, _hand_over(job, plan)
+        except FileExistsError:  # another submission has just taken the name
+            continue
+
+
+def _hand_over(job: Job, plan: Plan) -> str:
+    experiment, is_first = plan.experiment, not job.exists()
+    if known := None if is_first else _experiment(job):
+        progress = job.progress()
+        if runs.is_extension(known, experiment):
+            preflight.check_extension(known, plan, job.name, progress.version if progress else 0)
+        elif job.is_open() and not job.is_cancelled() and runs.continues(known, experiment):
+            return "was submitted before, and goes on"
+    unset = {"defaults"} - experiment.model_fields_set  # a run of an earlier release keeps its own
+    job.submit(Submission(experiment=experiment.model_dump(mode="json", exclude=unset)), is_first=is_first)
+    return "is submitted" if is_first else "is submitted again"
+
+
+def _choose(spool: Spool, experiment: Experiment, name: str | None) -> Job:
+    """The job of the run that the experiment continues, or else of the first free name. Raises ConfigError.
+
+    Without a name, only a submitted run that has not finished is continued.
+    """
+    for job in map(spool.job, numbered(name or experiment.name)):
+        if not job.exists() and not (FOLDER / job.name).exists():
+            return job
+        status, is_named = _status(job, experiment), job.name == name
+        known = _experiment(job) if job.exists() else None
+        if known and runs.continues(known, experiment):
+            if status in ("open", "stopped") or (is_named and status == "finished"):
+                return job
+        elif is_named and known and status in ("open", "finished"):
+            raise ConfigError(f"run {name} exists with another experiment", hint="choose another --name")
+        elif is_named and not known and status != "over":
+            return job  # only the store knows its experiment, so its loop compares them
+    raise AssertionError  # `numbered` has raised
+
+
+def _status(job: Job, experiment: Experiment) -> str:
+    """`open`; `finished`; `stopped` if the run can go on; or `over` if it was cancelled or has failed for good."""
+    if job.is_open():
+        return "over" if job.is_cancelled() else "open"
+    if not (path := FOLDER / job.name / REPORT).exists():
+        return "stopped"
+    report = read_report(path)
+    if report.status == "finished":
+        return "finished"
+    return "stopped" if experiment.sites and more_versions.is_resumable(report.status, report.reason) else "over"
+
+
+def _experiment(job: Job) -> Experiment | None:
+    """The experiment that a job runs, or is about to run. None if only the store knows it."""
+    progress, submitted = job.progress(), job.submission().experiment
+    if submitted and (progress is None or job.is_open()):
+        experiment = Experiment.model_validate(submitted)
+        return experiment.continuing(progress.experiment) if progress else experiment
+    return progress.experiment if progress else None

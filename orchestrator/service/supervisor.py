@@ -1,0 +1,135 @@
+"""Keeps a loop running for each submitted run, each in a process of its own. Never imports torch."""
+
+import os
+import subprocess
+import sys
+import time
+from collections import defaultdict
+from dataclasses import dataclass
+
+import structlog
+
+from quorate.infra.local.child_process import Child
+from quorate.orchestrator.service.spool import Ending, Job, Spool, Submission
+from quorate.schemas.errors import ConfigError
+
+LOOP = (sys.executable, "-P", "-m", "quorate.orchestrator.service.loop_process")
+"""The command of a loop, before the folder of its job."""
+
+OUTAGE = 75
+"""The exit code of a loop that has lost its servers or its disk. It is restarted however often that happens."""
+
+MAX_CRASHES = 5
+"""After so many crashes without a new version a run is given up."""
+
+FIRST_S, LONGEST_S = 1.0, 60.0
+"""The wait before the first restart, and the longest one. Each is twice as long as the one before."""
+
+STOPS_WITHIN_S = 5.0
+
+log = structlog.get_logger()
+
+
+@dataclass(frozen=True)
+class RunningLoop:
+    """The process of a job. submission: the id of the one that it runs. has_metrics: it may open QUORATE_METRICS."""
+
+    child: Child
+    submission: str
+    has_metrics: bool
+
+
+@dataclass
+class Restarts:
+    """How a submission has fared since its last new version. not_before: by the monotonic clock."""
+
+    version: int = 0
+    crashes: int = 0
+    wait_s: float = FIRST_S
+    not_before: float = 0.0
+
+
+class Supervisor:
+    """Starts, restarts and stops loops. command: that of a loop, before the folder of its job."""
+
+    def __init__(self, spool: Spool, max_runs: int, command: tuple[str, ...] = LOOP) -> None:
+        self.spool, self.max_runs, self.command = spool, max_runs, command
+        self.loops: dict[Job, RunningLoop] = {}
+        self.restarts: defaultdict[str, Restarts] = defaultdict(Restarts)
+        self.warned: set[str] = set()
+
+    def step(self, now: float) -> None:
+        """Notice which loops have ended, and start those that are due, in the order of their submissions."""
+        wanted = self._open_jobs()
+        for job, loop in list(self.loops.items()):
+            is_wanted = job in wanted and wanted[job].id == loop.submission
+            if not is_wanted or loop.child.process.poll() is not None:
+                self._remove(job, now, is_wanted=is_wanted)
+        for job, submission in sorted(wanted.items(), key=lambda item: item[1].at):
+            is_due = job not in self.loops and now >= self.restarts[submission.id].not_before and job.is_open()
+            if is_due and (len(self.loops) < self.max_runs or job.is_cancelled()):  # that one only writes its result
+                self._start(job, submission)
+
+    def stop(self) -> None:
+        """Stop all loops. Their runs go on when a service starts again."""
+        for loop in self.loops.values():
+            loop.child.terminate()
+        for job in list(self.loops):
+            self._remove(job, time.monotonic(), is_wanted=False)
+
+    def _open_jobs(self) -> dict[Job, Submission]:
+        found = {}
+        for job in self.spool.jobs():
+            try:
+                if job.is_open():
+                    found[job] = job.submission()
+            except (ConfigError, OSError) as e:  # one damaged file must not stop the other runs
+                if str(e) not in self.warned:
+                    log.error("a submission is left out", run=job.name, error=str(e))
+                self.warned.add(str(e))
+        return found
+
+    def _start(self, job: Job, submission: Submission) -> None:
+        """Start a loop. It ends when its stdin closes, and so with this process, however that ends."""
+        has_metrics = not any(loop.has_metrics for loop in self.loops.values())  # they cannot share the port
+        without = {} if has_metrics else {"QUORATE_METRICS": "", "QUORATE_METRICS_FILE": ""}
+        job.set_problem("")
+        with job.log.open("ab") as out:
+            process = subprocess.Popen(
+                [*self.command, job.folder],
+                stdin=subprocess.PIPE,
+                stdout=out,
+                stderr=subprocess.STDOUT,
+                env={**os.environ, **without},
+                start_new_session=True,
+            )
+        self.loops[job] = RunningLoop(Child("its loop", process, job.log), submission.id, has_metrics)
+        log.info("loop started", run=job.name, pid=process.pid)
+
+    def _remove(self, job: Job, now: float, *, is_wanted: bool) -> None:
+        """Stop a loop if it still runs. is_wanted: its submission had not ended a moment ago."""
+        loop = self.loops.pop(job)
+        loop.child.stop(STOPS_WITHIN_S)
+        if loop.child.process.stdin:
+            loop.child.process.stdin.close()
+        log.info("loop ended", run=job.name, status=loop.child.process.returncode)
+        if is_wanted and job.is_open():
+            self._restart_later(job, loop, now)
+        else:
+            self.restarts.pop(loop.submission, None)
+
+    def _restart_later(self, job: Job, loop: RunningLoop, now: float) -> None:
+        progress = job.progress()
+        if progress and progress.version > self.restarts[loop.submission].version:
+            self.restarts[loop.submission] = Restarts(progress.version)
+        restarts = self.restarts[loop.submission]
+        restarts.crashes += loop.child.process.returncode != OUTAGE
+        restarts.not_before, restarts.wait_s = now + restarts.wait_s, min(2 * restarts.wait_s, LONGEST_S)
+        problem = loop.child.ended()
+        log.warning("loop failed", run=job.name, error=problem)
+        if restarts.crashes < MAX_CRASHES:
+            job.set_problem(problem)
+            return
+        hint = f"see {job.log}, then submit the run again"
+        error = f"run {job.name} crashed {MAX_CRASHES} times; {problem} ({hint})"
+        job.end(Ending(submission=loop.submission, error=error))

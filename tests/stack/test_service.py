@@ -1,0 +1,76 @@
+"""A submitted run outlives the outage of a site and a killed service, on real processes."""
+
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+import yaml
+
+from quorate.infra.local.child_process import Child, start, wait_for
+from quorate.infra.local.local_servers import S3, Redis
+from quorate.infra.runtime import connect
+from quorate.orchestrator.service.spool import FOLDER, Spool
+from quorate.orchestrator.storage.commits import Commits
+from tests.stack.servers import environment, settings
+from tests.support.command_line import ROOT, clean_environment
+from tests.support.hospitals import BACKBONE, painted
+from tests.support.run_audit import whole
+
+pytestmark = pytest.mark.stack
+CLI = [sys.executable, "-m", "quorate"]
+WITHIN_S = 180.0
+
+
+def test_a_submitted_run_waits_for_its_sites_and_its_service(
+    redis_server: Redis, s3_server: S3, tmp_path: Path
+) -> None:
+    images, job = painted(tmp_path / "images"), Spool(tmp_path / FOLDER).job("study")
+    env = {**environment(redis_server, s3_server, tmp_path / "cache"), "PYTHONPATH": str(ROOT)}
+    commits = Commits("study", connect(settings(redis_server, s3_server, tmp_path / "cache")).blobs)
+    rounds = {"versions": 2, "in_flight": 2, "quorum": 2, "floor": 2, "deadline_s": 5, "max_staleness": 0}
+    asked = {"name": "study", "sites": ["north", "south"], "model": BACKBONE, "method": "logistic", "rounds": rounds}
+    (tmp_path / "study.yaml").write_text(yaml.safe_dump(asked))
+    children: list[Child] = []
+
+    def begin(name: str, ready: str, *arguments: str) -> Child:
+        children.append(start(f"{name}-{len(children)}", [*CLI, *arguments], tmp_path, env=env, cwd=tmp_path))
+        wait_for(lambda: f'"event": "{ready}"' in children[-1].log.read_text(), children[-1], WITHIN_S)
+        return children[-1]
+
+    def site(name: str) -> Child:
+        described = {"data": {"params": {"root": str(images / name)}}, "private": name, "plugins": [BACKBONE]}
+        (tmp_path / f"{name}.yaml").write_text(yaml.safe_dump(described))
+        return begin(name, "ready", "worker", "--site", name, "--data", f"{name}.yaml")
+
+    def without_settings(*arguments: str) -> str:
+        done = subprocess.run(
+            [*CLI, *arguments], cwd=tmp_path, env=clean_environment(), capture_output=True, check=False
+        )
+        assert done.returncode == 0, done.stderr.decode()
+        return (done.stdout + done.stderr).decode()
+
+    def is_paused() -> bool:
+        progress = job.progress()
+        return bool(progress and progress.waiting and progress.waiting.facts.get("paused"))
+
+    try:
+        service, _, south = begin("service", "service ready", "service"), site("north"), site("south")
+        without_settings("submit", "study.yaml")
+        assert "v2 " in without_settings("watch", "study")
+        south.stop()
+        without_settings("submit", "study.yaml", "--name", "study", "--set", "rounds.versions=4")
+        wait_for(is_paused, service, WITHIN_S)
+        assert "paused: waiting for south" in without_settings("runs")
+        service.process.kill()
+        wait_for(lambda: not job.has_loop(), children[1], WITHIN_S)
+        assert "waits for the service" in without_settings("runs")
+        service = begin("service", "service ready", "service")
+        wait_for(lambda: job.events.read_text().count('"event":"paused"') == 2, service, WITHIN_S)
+        site("south")
+        without_settings("watch", "study")
+    finally:
+        for child in reversed(children):
+            child.stop()
+    assert (whole(commits).versions, service.process.returncode) == (4, 0)
+    assert [e.event for e in commits.journal() if e.event in ("paused", "resumed", "retried")] == ["paused", "resumed"]
