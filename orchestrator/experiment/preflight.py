@@ -32,6 +32,7 @@ from quorate.workers.execution import training_device
 from quorate.workers.execution.run_data import RunData
 from quorate.workers.models._base import Backbone
 from quorate.workers.plugins import load, path_fields, plugin_class, with_defaults
+from quorate.workers.privacy.units import check_units
 from quorate.workers.setting import agree
 
 
@@ -145,8 +146,10 @@ def read_data(experiment: Experiment, environment: Settings) -> tuple[Images, Ow
         raise ConfigError(f"the data are at {sites} and can only be checked there", hint="quorate check site.yaml")
     images = data_owners.read_images(experiment.data, environment.cache)
     images = as_in_0_3(images) if experiment.defaults == "0.3" else with_copies(images, environment.cache)
-    owners = data_owners.owners_of(images, experiment.data, seed=experiment.seed)
+    independent = bool(experiment.privacy and experiment.privacy.is_per_unit)
+    owners = data_owners.owners_of(images, experiment.data, seed=experiment.seed, independent=independent)
     owners.check_objective(experiment.objective)
+    check_units(experiment, owners)
     return images, owners
 
 
@@ -199,9 +202,10 @@ def data_problems(experiment: Experiment, owners: Owners) -> Iterator[ConfigErro
         yield ConfigError(f"the data have a single class, {owners.classes[0]!r}: a classifier needs at least two")
     if experiment.evaluate.patience and not any(len(owner.parts.val) for owner in owners.clients.values()):
         yield ConfigError("evaluate.patience needs validation images, but no client has any", hint="leave it out")
+    hides_clients = experiment.privacy and not experiment.privacy.is_per_unit
     if spec.floor > count:
         yield _too_few_clients(experiment, owners, count, "floor", spec.floor)
-    elif (spec.refill == "at_arrival" or experiment.privacy) and spec.quorum > count:
+    elif (spec.refill == "at_arrival" or hides_clients) and spec.quorum > count:
         yield _too_few_clients(experiment, owners, count, "quorum", spec.quorum)
 
 
