@@ -13,7 +13,7 @@ from quorate.infra.runtime import connect
 from quorate.orchestrator.service.spool import FOLDER, Spool
 from quorate.orchestrator.storage.commits import Commits
 from tests.stack.servers import environment, settings
-from tests.support.command_line import ROOT, clean_environment
+from tests.support.fork_server import ROOT, clean_environment
 from tests.support.hospitals import BACKBONE, painted
 from tests.support.run_audit import whole
 
