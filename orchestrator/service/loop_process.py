@@ -53,7 +53,7 @@ class Feed:
     def _changes(self, event: Event) -> dict[str, object]:
         if event.event == "waiting":
             return {"waiting": event}
-        if event.event in ("started", "loaded", "committed"):
+        if event.event in ("loaded", "committed"):
             return {"version": event.version, "last": event.wall, "waiting": None}
         if (evaluation := self.evaluations.add(event)) and (known := evaluation.clients.values()):
             self.evaluations.forget_before(evaluation.version)
