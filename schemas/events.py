@@ -255,7 +255,6 @@ class FinishedEvent(Facts):
     reason: str = ""
     best: dict[str, Any] = {}
     private: dict[str, str] = {}
-    resumable: bool = False
 
 
 TYPES: dict[str, type[Facts]] = {

@@ -63,7 +63,7 @@ def list_files(root: Path, exclude: Sequence[str] = ()) -> FileTree:
 
 def _add_folder(tree: FileTree, prefix: str, exclusions: Exclusions, above: tuple[str, ...]) -> None:
     folder = tree.root / prefix
-    entries = _entries(folder)
+    entries = folder_entries(folder)
     if (real := os.path.realpath(folder)) in above:
         tree.ignored += 1
         return
@@ -75,13 +75,14 @@ def _add_folder(tree: FileTree, prefix: str, exclusions: Exclusions, above: tupl
             tree.ignored += 1
         elif path in exclusions:
             tree.excluded.append(path)
-        elif _is_folder(entry):
+        elif is_folder(entry):
             _add_folder(tree, f"{path}/", exclusions, (*above, real))
         else:
             (tree.images if _is_image(entry) else tree.others).append(path)
 
 
-def _entries(folder: Path) -> list[os.DirEntry[str]]:
+def folder_entries(folder: Path) -> list[os.DirEntry[str]]:
+    """What is in a folder, sorted by name. Raises DataError."""
     try:
         with os.scandir(folder) as entries:
             return sorted(entries, key=lambda entry: entry.name)
@@ -91,11 +92,12 @@ def _entries(folder: Path) -> list[os.DirEntry[str]]:
         raise DataError(f"cannot read folder {str(folder)!r}: {e}") from None
 
 
-def _is_folder(entry: os.DirEntry[str]) -> bool:
+def is_folder(entry: os.DirEntry[str] | Path) -> bool:
+    """Whether this is a folder. Raises DataError without permission to look, so that no images are missed."""
     try:
         return entry.is_dir()
     except OSError as e:
-        raise DataError(f"cannot read {entry.path}: {e.strerror}") from None
+        raise DataError(f"cannot read {os.fspath(entry)}: {e.strerror}") from None
 
 
 def _is_image(entry: os.DirEntry[str]) -> bool:

@@ -19,7 +19,7 @@ from quorate.schemas.collected_errors import ErrorCollector
 from quorate.schemas.errors import DataError
 from quorate.schemas.names import matching_name, normalise_name
 from quorate.schemas.validation_errors import shorten, suggestion
-from quorate.workers.data.file_tree import SIDE_FILES, left_out
+from quorate.workers.data.file_tree import SIDE_FILES, folder_entries, is_folder, left_out
 from quorate.workers.data.images import NO_DOMAIN, Images, ListedImage, OnUnreadable, Part, build_images, check_files
 from quorate.workers.data.layouts import Listing, list_layout, with_split, with_split_lists
 from quorate.workers.data.other_sources import refuse_other_source
@@ -178,19 +178,19 @@ class FolderScan:
     def _contain_folders(self, folders: Iterable[Path]) -> bool:
         """Whether the first entry in these folders is a folder itself."""
         first = next((entries[0] for folder in folders if (entries := self._entries(folder))), None)
-        return first is not None and _is_folder(first)
+        return first is not None and is_folder(first)
 
     def _are_classes(self, folders: Sequence[Path]) -> bool:
         """Whether these folders directly contain images and no other folders, as domains would."""
         entries = [entry for folder in folders for entry in self._entries(folder)]
         others = [entry for entry in entries if entry.suffix.lower() not in SUFFIXES]
-        return len(others) < len(entries) and not any(map(_is_folder, others))
+        return len(others) < len(entries) and not any(map(is_folder, others))
 
     def _folders(self, parent: Path) -> list[Path]:
         """The folders in a folder. Raises DataError for an image beside them."""
         folders = []
         for entry in self._entries(parent):
-            if _is_folder(entry):
+            if is_folder(entry):
                 _refuse_invalid_name(entry)
                 folders.append(entry)
             elif entry.suffix.lower() in SUFFIXES:
@@ -201,7 +201,7 @@ class FolderScan:
         """Whether a folder and those below it contain only files that describe images, or nothing."""
         entries = self._entries(folder)
         others = (entry for entry in entries if not SIDE_FILES.fullmatch(entry.name))
-        if not all(levels and _is_folder(entry) and self._is_notes(entry, levels - 1) for entry in others):
+        if not all(levels and is_folder(entry) and self._is_notes(entry, levels - 1) for entry in others):
             return False
         self.ignored |= {folder} if entries else set()
         return True
@@ -213,7 +213,7 @@ class FolderScan:
             self.ignored |= {folder} if files else set()
             return []
         for file in files:
-            if file.suffix.lower() not in SUFFIXES and _is_folder(file):
+            if file.suffix.lower() not in SUFFIXES and is_folder(file):
                 raise DataError(f"cannot read {file}: it is a folder", hint=LAYOUT)
         side_files = {file for file in files if SIDE_FILES.fullmatch(file.name) and not is_image(file)}
         self.ignored |= side_files
@@ -221,12 +221,7 @@ class FolderScan:
 
     def _entries(self, folder: Path) -> list[Path]:
         """What is in a folder, sorted, without files that operating systems leave there. Raises DataError."""
-        try:
-            names = sorted(os.listdir(folder))
-        except OSError as e:
-            raise DataError(f"cannot read folder {folder}: {e.strerror}") from None
-        except ValueError as e:  # a null byte in its name
-            raise DataError(f"cannot read folder {str(folder)!r}: {e}") from None
+        names = [entry.name for entry in folder_entries(folder)]
         system = {name for name in names if SYSTEM_FILES.fullmatch(name)}
         self.ignored |= {folder / name for name in system}
         return [path for name in names if name not in system and not self._is_excluded(path := folder / name)]
@@ -248,14 +243,6 @@ def _parts(folders: Sequence[Path]) -> dict[Path, Part]:
     if not parts and len(second) == len(folders) > 1 and len({first for first, *_ in words.values()}) == 1:
         return second
     return parts
-
-
-def _is_folder(path: Path) -> bool:
-    """Whether a path is a folder. Raises DataError without permission to look, so that no domain is missed."""
-    try:
-        return path.is_dir()
-    except OSError as e:
-        raise DataError(f"cannot read {path}: {e.strerror}") from None
 
 
 def _refuse_invalid_name(folder: Path) -> None:
@@ -299,9 +286,9 @@ def _domain_folders(root: Path, places: Mapping[str, Sequence[str]], expected: E
 
 def _existing(root: Path, place: str) -> Path | None:
     """The folder at a place under the root, whichever way Unicode writes its name there."""
-    if _is_folder(root / place):
+    if is_folder(root / place):
         return root / place
-    return next((root / other for form in ("NFC", "NFD") if _is_folder(root / (other := normalize(form, place)))), None)
+    return next((root / other for form in ("NFC", "NFD") if is_folder(root / (other := normalize(form, place)))), None)
 
 
 def _refuse_unexpected(root: Path, listed: Sequence[ListedImage], expected: Expected) -> None:

@@ -7,7 +7,7 @@ from collections import Counter
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Literal, NamedTuple
+from typing import Any, Literal, NamedTuple
 
 import numpy as np
 import numpy.typing as npt
@@ -34,6 +34,8 @@ NO_CLASS = -1
 """The label of an image that has captions, or none of several labels."""
 
 UNREADABLE_HINT = "repair the file, or leave such files out: data.params.on_unreadable: skip"
+
+_PER_IMAGE = ("paths", "domains", "clients", "parts", "groups", "texts", "names", "contents", "stamps", "copies")
 
 
 @dataclass(frozen=True)
@@ -83,23 +85,10 @@ class Images:
     def take(self, indices: Indices) -> "Images":
         """Only these images, in this order. The classes stay."""
         chosen = [int(i) for i in indices]
-        return Images(
-            paths=tuple(self.paths[i] for i in chosen),
-            labels=self.labels[indices],
-            domains=tuple(self.domains[i] for i in chosen),
-            classes=self.classes,
-            clients=tuple(self.clients[i] for i in chosen) if self.clients else (),
-            parts=tuple(self.parts[i] for i in chosen) if self.parts else (),
-            groups=tuple(self.groups[i] for i in chosen) if self.groups else (),
-            objective=self.objective,
-            texts=tuple(self.texts[i] for i in chosen) if self.texts else (),
-            names=tuple(self.names[i] for i in chosen) if self.names else (),
-            contents=tuple(self.contents[i] for i in chosen) if self.contents else (),
-            stamps=tuple(self.stamps[i] for i in chosen) if self.stamps else (),
-            copies=tuple(self.copies[i] for i in chosen) if self.copies else (),
-            is_val_added=self.is_val_added,
-            is_pinned=self.is_pinned,
-        )
+        per_image: dict[str, Any] = {name: getattr(self, name) for name in _PER_IMAGE}
+        per_image |= {name: tuple(values[i] for i in chosen) for name, values in per_image.items() if values}
+        common = {name: getattr(self, name) for name in ("classes", "objective", "is_val_added", "is_pinned")}
+        return Images(labels=self.labels[indices], **per_image, **common)
 
     def class_counts(self) -> Indices:
         """The number of images of each class."""

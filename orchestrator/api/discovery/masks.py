@@ -8,6 +8,7 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 from itertools import chain
 from pathlib import Path
+from posixpath import dirname
 
 import numpy as np
 from PIL import Image
@@ -60,9 +61,9 @@ def masks_among(paths: Sequence[str], patterns: Sequence[str]) -> list[str]:
 
 def _by_folder(keys: dict[str, str]) -> Iterator[Guess]:
     """`masks/7.png` for `images/7.jpg`."""
-    folders = {name for folder in set(map(_folder, keys)) for name in folder.split("/")}
+    folders = {name for folder in set(map(dirname, keys)) for name in folder.split("/")}
     for name in sorted(filter(FOLDER.fullmatch, folders)):
-        yield [literal(name)], {path: key for path, key in keys.items() if name in _folder(path).split("/")}
+        yield [literal(name)], {path: key for path, key in keys.items() if name in dirname(path).split("/")}
 
 
 def _by_word(keys: dict[str, str]) -> Iterator[Guess]:
@@ -95,10 +96,10 @@ def _are_masks(root: Path, pairs: dict[str, str], patterns: Sequence[str]) -> bo
 
 def _exceptions(root: Path, unpaired: Sequence[str], pairs: dict[str, str]) -> list[str]:
     """Patterns that keep the files without an image of their own, unless they look like masks too."""
-    with_masks = set(map(_folder, pairs))
-    elsewhere = {_folder(path): path for path in unpaired if _folder(path) not in {*with_masks, ""}}
+    with_masks = set(map(dirname, pairs))
+    elsewhere = {dirname(path): path for path in unpaired if dirname(path) not in {*with_masks, ""}}
     kept = [f"{literal(folder)}/*" for folder, path in elsewhere.items() if not _is_flat(root / path)]
-    kept += [literal(path) for path in unpaired if _folder(path) in with_masks and not _is_flat(root / path)]
+    kept += [literal(path) for path in unpaired if dirname(path) in with_masks and not _is_flat(root / path)]
     return [f"!{pattern}" for pattern in kept]
 
 
@@ -120,7 +121,3 @@ def _key(stem: str) -> str:
 def _stem(path: str) -> str:
     name = path.rpartition("/")[2].lower()
     return name.rpartition(".")[0] or name
-
-
-def _folder(path: str) -> str:
-    return path.rpartition("/")[0]

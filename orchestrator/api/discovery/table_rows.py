@@ -7,6 +7,7 @@ from collections import Counter
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
+from posixpath import dirname
 
 from quorate.orchestrator.api.discovery.columns import Columns
 from quorate.schemas.errors import DataError
@@ -32,7 +33,7 @@ class Row:
 
     def question(self, table: Path) -> DataError:
         """Asks which folder the table means."""
-        layouts = (f"{literal(_folder(path))}/*".removeprefix("/") for path in (self.path, self.rival))
+        layouts = (f"{literal(dirname(path))}/*".removeprefix("/") for path in (self.path, self.rival))
         hint = " or ".join(f"--layout {shlex.quote(layout)}" for layout in layouts)
         return DataError(f"{table}: a row may mean {self.path} or {self.rival}", hint=hint)
 
@@ -45,13 +46,13 @@ def rows_of(columns: Columns, fields: Fields, index: ImageIndex) -> Iterator[Row
     sheet, paths = columns.sheet, TablePaths(columns.sheet.file.parent)
     cells = sheet.values(sheet.path)
     candidates = [index.candidates(cell, {}) if cell else [] for cell in cells]
-    rows_in = Counter(_folder(path) for found in candidates for path in found)
+    rows_in = Counter(dirname(path) for found in candidates for path in found)
     table = Path(os.path.relpath(sheet.file, index.root)).as_posix()
 
     def fit(path: str) -> tuple[int, bool, int]:
         is_owners = fields.get("owner", "/").lower() in path.lower().split("/")
-        is_beside = path.startswith(f"{_folder(table)}/")
-        return is_owners + len(parts_in(table) & parts_in(_folder(path))), is_beside, rows_in[_folder(path)]
+        is_beside = path.startswith(f"{dirname(table)}/")
+        return is_owners + len(parts_in(table) & parts_in(dirname(path))), is_beside, rows_in[dirname(path)]
 
     for cell, label, found in zip(cells, columns.labels or [""] * len(cells), candidates, strict=True):
         if found:
@@ -63,7 +64,3 @@ def rows_of(columns: Columns, fields: Fields, index: ImageIndex) -> Iterator[Row
 def parts_in(path: str) -> set[Part]:
     """The parts of a split that the words of a path name."""
     return {part for word in re.split(r"[\W_]+", path) if (part := part_named(word))}
-
-
-def _folder(path: str) -> str:
-    return path.rpartition("/")[0]
