@@ -61,7 +61,12 @@ class StartedEvent(Facts):
         is_masked, privacy = self.experiment.get("secure_aggregation"), self.experiment.get("privacy")
         if not privacy:
             return "updates are masked: the orchestrator sees only their sums" if is_masked else ""
-        private = f"the model is private (epsilon {privacy['epsilon']:g}, delta {privacy['delta']:g})"
+        budget = f"(epsilon {privacy['epsilon']:g}, delta {privacy['delta']:g})"
+        if unit := privacy.get("unit"):
+            masked = ", and updates are masked" if is_masked else ""
+            scores = "sites keep their scores" if self.experiment.get("sites") else "the scores shown are not private"
+            return f"the model is private for each {unit} {budget}{masked}; {scores}"
+        private = f"the model is private {budget}"
         return f"updates are masked, and {private}" if is_masked else f"{private}, but updates are not masked"
 
 

@@ -134,7 +134,8 @@ def _ending(report: Report, more: str) -> str:
 
 def _budget(report: Report) -> Iterator[str]:
     if report.privacy:
-        yield f"privacy: {report.privacy}, noise multiplier {report.privacy.noise_multiplier:.3g}, per client"
+        spent = report.privacy
+        yield f"privacy: {spent}, noise multiplier {spent.noise_multiplier:.3g}, per {spent.unit}"
 
 
 def notes(report: Report) -> Iterator[str]:

@@ -9,11 +9,13 @@ from rich.cells import cell_len
 from rich.console import Console
 from rich.table import Table
 
+from quorate.orchestrator.cli.run import print_result
 from quorate.orchestrator.formatting import percent, size, stdout
 from quorate.orchestrator.monitoring import progress_display
 from quorate.orchestrator.monitoring.progress_display import ProgressDisplay
 from quorate.orchestrator.reports.plain_text import print_report, print_summary
 from quorate.orchestrator.reports.timeline import TimelineBuilder
+from quorate.schemas.benefit import Benefit, Gain
 from quorate.schemas.messages import overdue
 from quorate.schemas.report import Accuracies, HeldOut, Report
 from quorate.schemas.run_records import Event, LedgerEntry
@@ -360,6 +362,18 @@ def test_the_table_holds_accuracies_ledger_and_share_of_the_weight() -> None:
     assert rows["mean"][1:] == rows["worst"][1:] == ["50.0", "81.2"]  # of the one client that has both scores
     assert "left out of mean and worst: 1 client with" in _shown(_report())
     assert rows["sketch"] == ["sketch", "*", "25.0", "37.5"]
+
+
+def test_a_verdict_that_is_too_long_breaks_before_its_figures(
+    capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("COLUMNS", "80")
+    gain = Gain(zero_shot=0.5, alone=0.75, joint=0.5, gain=-0.25, margin=0.125)
+    print_result(_report(benefit=Benefit(mean=gain, clients={"a": gain, "b": gain})), Path("runs/demo"), as_json=False)
+    assert capsys.readouterr().out.splitlines()[-3:-1] == [
+        "joining did not help:",
+        "  zero-shot 50.0, alone 75.0, federation 50.0 % (-25.0 ± 12.5)",
+    ]
 
 
 def test_without_a_comparison_the_summary_has_the_twenty_weakest_clients() -> None:
