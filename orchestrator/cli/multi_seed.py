@@ -24,7 +24,9 @@ from quorate.schemas.validation_errors import parse
 MAX_SEEDS = 1000
 
 
-def run_seeds(path: Path, seeds: str, *, name: str | None, as_json: bool, overrides: tuple[str, ...]) -> int:
+def run_seeds(
+    path: Path, seeds: str, *, name: str | None, as_json: bool, overrides: tuple[str, ...], verbose: bool = False
+) -> int:
     """Run every seed and print the comparison; the highest exit code of all.
 
     Prints what goes wrong with a single seed. Raises ConfigError, DataError for what would go wrong with all of them.
@@ -37,7 +39,7 @@ def run_seeds(path: Path, seeds: str, *, name: str | None, as_json: bool, overri
     codes: list[int] = []
     for seed, experiment in experiments.items():
         try:
-            codes.append(_run_seed(experiment, names[seed], quiet=as_json))
+            codes.append(_run_seed(experiment, names[seed], quiet=as_json, verbose=verbose))
         except (QuorateError, OSError) as e:
             codes.append(e.exit_code if isinstance(e, QuorateError) else 1)
             if codes == [2]:
@@ -89,12 +91,12 @@ def _is_finished(folder: Path) -> bool:
     return (folder / "report.json").exists() and read_report(folder / "report.json").status == "finished"
 
 
-def _run_seed(experiment: Experiment, name: str, *, quiet: bool) -> int:
+def _run_seed(experiment: Experiment, name: str, *, quiet: bool, verbose: bool) -> int:
     """Run one seed, unless it has finished already; the exit code."""
     folder = FOLDER / run_names.last_attempt(name)
     if _is_finished(folder) and not _gets_more_versions(experiment, folder):
         return 0
-    report, _ = launcher.launch(experiment, name=name, quiet=quiet)
+    report, _ = launcher.launch(experiment, name=name, quiet=quiet, verbose=verbose)
     if report.status == "finished":
         return 0
     print_error(f"{report.run} {report.status}: {report.reason}")

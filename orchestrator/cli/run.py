@@ -52,9 +52,15 @@ def run(  # noqa: PLR0917 (click names each)
     logs.setup("error")  # the journal has the warnings of a worker in this process
     try:
         if seeds is not None and experiment is not None:
-            sys.exit(multi_seed.run_seeds(experiment, seeds, name=name, as_json=as_json, overrides=overrides))
+            sys.exit(
+                multi_seed.run_seeds(
+                    experiment, seeds, name=name, as_json=as_json, overrides=overrides, verbose=verbose
+                )
+            )
         read = None if experiment is None else read_experiment(experiment, overrides)
-        report, folder = launcher.launch(read, name=name, resume=resume, standby=standby, quiet=as_json)
+        report, folder = launcher.launch(
+            read, name=name, resume=resume, standby=standby, quiet=as_json, verbose=verbose
+        )
     except launcher.Interrupted as e:
         formatting.print_error(f"interrupted; continue with: quorate run --resume {e.run}")
         sys.exit(130)

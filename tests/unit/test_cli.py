@@ -336,6 +336,7 @@ def test_a_run_tells_its_progress_on_stderr_and_its_result_on_stdout(quorate: Qu
 
 def test_a_verbose_run_tells_every_version_and_all_figures(quorate: Quorate, file: Path) -> None:
     said = quorate("run", str(file), "--verbose")
+    assert "v1     2 counted (0 late)" in said.err
     assert "adapter sha256" in said.out and "runs/toy/ holds adapter.safetensors" in said.out
 
 

@@ -53,6 +53,12 @@ EVENTS = [
 ]
 
 
+def test_the_second_line_says_how_updates_were_protected_and_the_json_does_not() -> None:
+    timeline, out = RunTimeline(run="r", status="unfinished", protection="updates are masked"), io.StringIO()
+    plain_text.print_timeline(timeline, Console(file=out))
+    assert out.getvalue().splitlines()[1] == "updates are masked" and "protection" not in timeline.model_dump()
+
+
 def test_each_version_says_who_was_in_who_was_late_and_whom_it_was_closed_without() -> None:
     one, two = TimelineBuilder(EVENTS).rounds()
     assert (one.version, one.asked, one.counted, one.late, one.without) == (
