@@ -43,7 +43,8 @@ class ProgressDisplay(LiveDisplay):
         self.totals, self.arrived, self.spent = Totals(), 0, ""
         self.shown_accuracies, self.routine = set[int](), set(ROUTINE)
         self.shown_reasons: dict[str, set[str]] = defaultdict(set)
-        self.at, self.last_event, self.is_store_away = 0.0, time.monotonic(), False
+        self.at, self.is_store_away = 0.0, False
+        self.last_event = self.printed_at = time.monotonic()
         self.rate, self.encoding = EncodingRate(), ""
         self.waiting, self.waiting_since = "", float("-inf")
         self.waiting_until: float | None = None
@@ -191,7 +192,8 @@ class ProgressDisplay(LiveDisplay):
 
     def _closed(self, facts: events.ClosedEvent) -> None:
         self.arrived, self.spent = 0, f"  epsilon {facts.privacy.rounded:g}" if facts.privacy else ""
-        is_due = not self.version % ceil(max(self.versions, 1) / STEPS) or time.monotonic() > self.silent_since + STEP_S
+        is_due = not self.version % ceil(max(self.versions, 1) / STEPS) or time.monotonic() > self.printed_at + STEP_S
+        self.restart_silence()  # a run that makes versions needs no reminder
         if self.verbose:
             group = "" if facts.group == ALL else f" of {facts.group}"
             without = f"  without {self._names(facts.without)}" if facts.without else ""
@@ -239,6 +241,7 @@ class ProgressDisplay(LiveDisplay):
         """Print a line. always: also on a quiet console."""
         quiet, self.console.quiet = self.console.quiet, self.console.quiet and not always
         self.restart_silence()
+        self.printed_at = self.silent_since
         print_lines(self.console, plain(text), wrap=self.console.is_terminal)
         self.console.quiet = quiet
 

@@ -194,6 +194,18 @@ def test_a_slow_run_gets_a_line_for_each_version(monkeypatch: pytest.MonkeyPatch
     assert [line.split()[0] for line in _text(console).splitlines()] == ["v1", "v2"]
 
 
+def test_a_run_that_makes_versions_gets_no_reminder(monkeypatch: pytest.MonkeyPatch) -> None:
+    now = 100.0
+    monkeypatch.setattr(progress_display.time, "monotonic", lambda: now)
+    console = _console(terminal=False)
+    shown = ProgressDisplay(experiment(), "demo", console, 1000)
+    for version in range(1, 18):
+        now += 4
+        shown.remind_if_due()
+        shown.watch(_event("closed", 0.0, version))
+    assert [line.split()[0] for line in _text(console).splitlines()] == ["v16"]  # the first after 60 s
+
+
 def test_a_reason_that_is_no_routine_is_told_once_and_only_the_first_few_are() -> None:
     same = [_lost(f"c{i}", "out of memory") for i in range(300)]
     others = [_lost(f"d{i}", f"cannot read {i}.png") for i in range(300)]
