@@ -254,9 +254,12 @@ class WaitingEvent(Facts):
 
 
 class FinishedEvent(Facts):
-    """The run ended. best: its best version and that one's score. private: the ids of private states at sites."""
+    """The run ended. best: its best version and that one's score. private: the ids of private states at sites.
 
-    status: Literal["finished", "failed", "cancelled"]
+    Only the copy of a single version (`storage.snapshots`) can end with the status `unfinished`.
+    """
+
+    status: Literal["finished", "failed", "cancelled", "unfinished"]
     reason: str = ""
     best: dict[str, Any] = {}
     private: dict[str, str] = {}

@@ -50,7 +50,7 @@ class ApprovalRequest(Frozen):
 class KeptEvaluation(Frozen):
     """What a site knows of one version of one group's model. It is stored with the tensors.
 
-    time: Unix seconds. model: the hash of the model's blob. clients, held_out, domains: all owners of the site.
+    time: Unix seconds. model: the hash of the model's blob. clients, held_out, domains: as in a Description.
     results: of the owners in this group, with the scores that did not leave.
     """
 

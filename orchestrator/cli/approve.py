@@ -76,8 +76,8 @@ def _print_experiment(request: ApprovalRequest) -> None:
     print_lines(console, yaml.safe_dump(set_keys, sort_keys=False, allow_unicode=True, default_flow_style=None))
     experiment = request.experiment
     lines = [
-        f"Run {request.run} plans {experiment.rounds.versions} versions with {', '.join(experiment.sites or ())}. The "
-        "coordinator may change that schedule without a new approval.",
+        f"Run {request.run} plans {experiment.rounds.versions} versions with {', '.join(experiment.sites or ())}, and "
+        f"a floor of {experiment.rounds.floor}. The coordinator may change that schedule without a new approval.",
         f"Updates are {'masked' if experiment.secure_aggregation else 'not masked'}. Unless the policy withholds it, "
         "this leaves the site:",
     ]

@@ -129,9 +129,9 @@ def _at_site(results: KeptResults, wanted: Wanted) -> Snapshot:
     for event in events:
         if PERSONAL in own and (event.client, event.version) == (wanted.client, version):
             event.facts["personal_model"] = own[PERSONAL].model_dump()
-    is_last = all(version >= kept.setting.experiment.rounds.versions for kept in groups.values())
+    has_ended = all(versions[-1] >= kept.setting.experiment.rounds.versions for kept in groups.values())
     private = {str(wanted.client): own[PRIVATE].sha256} if PRIVATE in own else {}
-    events.append(snapshots.last_event(events[-1], version, "finished" if is_last else "unfinished", private))
+    events.append(snapshots.last_event(events[-1], version, "finished" if has_ended else "unfinished", private))
     members = {r.client: kept.group for kept in groups.values() for r in kept.results if r.client in kept.clients}
     return Snapshot(run, events, {group: _below(MODEL, tensors) for group, tensors in stored.items()}, members, more)
 

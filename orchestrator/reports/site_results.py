@@ -28,7 +28,7 @@ def journal(evaluations: Sequence[KeptEvaluation]) -> list[Event]:
     first, last = evaluations[0], evaluations[-1]
     experiment = last.setting.experiment
     started = {"experiment": experiment.model_dump(mode="json"), "seed": experiment.seed, "site": last.site}
-    described = last.model_dump(mode="json", include={"clients", "held_out", "domains"})
+    described = last.model_dump(mode="json", include={"clients", "domains"}) | {"held_out": sorted(last.held_out)}
     described |= last.setting.model_dump(mode="json", include={"classes", "fingerprint"})
     return [
         _event("started", first, None, started | {"code_version": last.code_version, "virtual": False}),

@@ -19,11 +19,11 @@ from quorate.schemas.privacy import Protection
 from quorate.workers.execution.resources import Resources
 from quorate.workers.execution.site import Site
 from quorate.workers.governance import refusals
-from quorate.workers.governance.approvals import experiment_hash
+from quorate.workers.governance.approvals import Approvals, experiment_hash
 from quorate.workers.governance.gate import Gate
 from quorate.workers.governance.withheld_scores import allowed_part
 from quorate.workers.pipeline import Label, write_update
-from tests.support.site_federation import TOY, command, ledger_of, site_in
+from tests.support.site_federation import TOY, Federation, command, ledger_of, site_in
 from tests.support.toys import experiment
 from tests.support.worker_bench import Bench
 
@@ -264,10 +264,27 @@ def test_an_experiment_waits_until_it_is_approved_and_again_when_that_is_revoked
     assert bench.fail(task_of(bench, "init")).pending
 
 
+def test_a_run_waits_for_the_approval_and_then_ends_with_the_site(tmp_path, monkeypatch):
+    sites = Federation(tmp_path, policy={"approve": True})
+    approvals, send = Approvals(tmp_path / "north" / "private"), sites.send
+
+    def approve_later(task, site):
+        send(task, site)
+        for sha256 in approvals.requests():
+            approvals.approve(sha256)
+
+    monkeypatch.setattr(sites, "send", approve_later)
+    report = sites.run().report
+    assert report.status == "finished" and report.ledger["north"].accepted == 2
+    assert [line.what for line in ledger_of(tmp_path / "north")][:2] == ["refusal", "description"]
+
+
 def test_only_the_schedule_may_change_without_a_new_approval():
     first = experiment_hash(experiment())
-    assert first == experiment_hash(experiment(sites=("a", "b"), start_s=5, rounds={"versions": 9, "deadline_s": 1}))
-    for change in ({"rounds": {"floor": 1}}, {"seed": 1}, {"method": {"name": "fedclip", "params": {"lr": 1}}}):
+    assert first == experiment_hash(
+        experiment(sites=("a", "b"), start_s=5, pause_s=9, rounds={"versions": 9, "floor": 5})
+    )
+    for change in (MASKED, {"seed": 1}, {"method": {"name": "fedclip", "params": {"lr": 1}}}):
         assert experiment_hash(experiment(**change)) != first
 
 

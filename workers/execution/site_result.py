@@ -11,6 +11,7 @@ from quorate.schemas.site_records import KeptEvaluation
 from quorate.workers.data.owners import Owner
 from quorate.workers.execution.private_state import PrivateFiles
 from quorate.workers.execution.resources import Resources
+from quorate.workers.execution.site import shared_domains
 from quorate.workers.governance.kept_results import FACTS, MODEL, PERSONAL, PRIVATE, KeptResults
 from quorate.workers.personal_model import folder_name
 from quorate.workers.pipeline import of_method
@@ -33,7 +34,7 @@ def keep_result(task: Task, resources: Resources, results: Sequence[ClientResult
         model=model.blob.sha256,
         clients={name: split_of(owner) for name, owner in owners.clients.items()},
         held_out={name: split_of(owner) for name, owner in owners.held_out.items()},
-        domains={name: owner.domains for name, owner in (owners.clients | owners.held_out).items()},
+        domains=shared_domains(owners, site.data),  # a model card shows them, and exports are passed on
         results=tuple(results),
     )
     tensors = _named(MODEL, resources.model(model)) | _of_clients(task, results, PrivateFiles(site.data.private))

@@ -20,8 +20,7 @@ LARGEST = 16 * 2**20
 
 def terms_of(experiment: Experiment) -> dict[str, object]:
     """The part of an experiment that a site agrees to. The rest is the schedule, which may change during a run."""
-    terms = experiment.model_dump(mode="json", exclude={"sites", "start_s", "simulate", "rounds"})
-    return terms | {"rounds": {"floor": experiment.rounds.floor}}
+    return experiment.model_dump(mode="json", exclude={"sites", "rounds", "start_s", "pause_s", "simulate"})
 
 
 def experiment_hash(experiment: Experiment) -> str:

@@ -1,0 +1,130 @@
+"""At the end of a run a site holds the model, its personal one and its own scores, and needs no server to use them."""
+
+import json
+import os
+import shutil
+from pathlib import Path
+
+import pytest
+
+import quorate
+from quorate.orchestrator.reports.site_results import own_scores
+from quorate.orchestrator.storage import run_folder
+from quorate.schemas.errors import ConfigError
+from quorate.schemas.experiment import Experiment
+from quorate.workers.governance import kept_results
+from quorate.workers.governance.kept_results import KeptResults
+from tests.support.site_federation import TOY, Federation, command, ledger_of
+
+IMAGE = "images/flat/green/001.png"
+ADAPTERS = {"gates": {"adapter": "gate", "clients": ["south"]}, "heads": {"adapter": "linear", "clients": ["north"]}}
+RESULTS = KeptResults(Path("private"))
+
+
+@pytest.fixture
+def federation(tmp_path, monkeypatch):
+    """The current folder is that of north, whose settings lead to no store."""
+    made = Federation(tmp_path, keep_days=1, policy={"per_class": False})
+    monkeypatch.chdir(tmp_path / "north")
+    monkeypatch.setenv("QUORATE_CACHE", str(tmp_path / "cache"))
+    monkeypatch.setenv("QUORATE_BLOBS", f"file:{tmp_path / 'no store'}")
+    return made
+
+
+def predicted(*words: str) -> dict:
+    said = command("predict", *words, IMAGE, "--json", "--plugin", TOY)
+    assert said.exit_code == 0, said.exception
+    return json.loads(said.stdout)
+
+
+def saved(outcome, parent: Path) -> str:
+    """The coordinator's folder of a run."""
+    return str(run_folder.save(outcome, Experiment.from_stored(outcome.events[0].facts["experiment"]), parent))
+
+
+@pytest.mark.parametrize(
+    "changes",
+    [
+        {},
+        {"secure_aggregation": True},
+        {"evaluate": {"final": False}},
+        {"evaluate": {"every": 1, "patience": 1}, "rounds": {"versions": 9}},
+        {"method": {"name": "zero_shot"}},
+        {"rounds": {"versions": 1, "in_flight": 1, "quorum": 1, "floor": 1}},
+    ],
+    ids=["plain", "masks", "no last evaluation", "early stop", "no training", "a site trains no round"],
+)
+def test_the_last_version_reaches_every_site(federation, changes):
+    report = federation.run(**changes).report
+    assert report.status == "finished" and report.version < 9
+    for site in ("north", "south"):
+        told = predicted("r", "--data", f"../{site}/site.yaml")
+        assert (told["version"], told["sha256"]) == (report.version, report.adapter_sha256)
+    assert not Path("runs").exists()
+
+
+@pytest.mark.parametrize(
+    "changes",
+    [
+        {"method": {"name": "logistic"}, "evaluate": {"personal": True}},
+        {"method": {"name": "local_only"}},
+        {"method": {"name": "fedmd", "params": {"adapters": ADAPTERS}}},
+        {"method": {"name": "feddf", "params": {"adapters": ADAPTERS}}},
+    ],
+    ids=lambda changes: changes["method"]["name"],
+)
+def test_a_site_has_its_own_model_also_after_keep_days(federation, tmp_path, changes):
+    if "adapters" in str(changes):
+        changes = changes | {"public": {"name": "folder", "params": {"root": str(tmp_path / "south" / "images")}}}
+    expected = predicted(saved(federation.run(**changes), tmp_path / "coordinator"), "--client", "north")
+    for file in Path("private").rglob("*"):
+        os.utime(file, (0, 0))
+    federation.run("later", method={"name": "local_only"}, rounds={"versions": 1})
+    assert not Path("private/r").exists()
+    assert predicted("r", "--client", "north") == expected
+    assert "has no client south" in str(command("predict", "r", IMAGE, "--client", "south", "--plugin", TOY).exception)
+
+
+def test_a_site_knows_its_own_scores_also_those_that_it_withheld_and_nobody_else_s(federation):
+    report = federation.run(method={"name": "logistic"}, evaluate={"personal": True}).report
+    assert "cells" not in str([record.content for record in ledger_of(Path())])
+    assert any("leave out 1 owner" in warning for warning in report.warnings)
+    (row,), gain = own_scores(RESULTS), report.benefit.clients["north"]
+    assert (row["owner"], row["version"], row["alone"], row["personal"]) == ("north", 2, gain.alone, gain.personal)
+    assert command("runs").stdout.splitlines()[-1].split()[:3] == ["r", "north", "2/2"]
+    own = quorate.load("r", plugins=[TOY])
+    assert own.details.accuracy.final == {"north": report.accuracy.final["north"]} and own.confusion.sum() == 6
+    assert own.predict(IMAGE) == ["green"]
+    assert "flat" not in (own.folder / "journal.jsonl").read_text()  # a folder's name would reach the model card
+
+
+@pytest.mark.slow
+def test_a_site_exports_with_its_own_figures_only(federation):
+    federation.run(model={"backbone": {"name": "tiny"}}, method={"name": "logistic"}, evaluate={"personal": True})
+    said = command("export", "r", "--to", "own", "--client", "north")
+    assert said.exit_code == 0, said.exception
+    card = Path("own/README.md").read_text()
+    assert "of 2 sites" in card and "figures are those of the site `north`" in card and "south" not in card
+    assert predicted("own")["sha256"] == predicted("r", "--client", "north")["sha256"]
+
+
+def test_a_site_keeps_the_newest_versions_and_lists_them(federation, monkeypatch):
+    monkeypatch.setattr(kept_results, "KEPT_VERSIONS", 2)
+    federation.run(rounds={"versions": 4}, evaluate={"every": 1})
+    assert predicted("r", "--version", "3")["version"] == 3
+    for words, reason in (
+        (["r", "--version", "1"], "version 1 of run r is not stored (there are: 0, 3, 4)"),
+        (["r", "--best"], "only the coordinator knows the best version"),
+        (["other"], "this site has no result of run 'other' (there are: r)"),
+    ):
+        assert reason in str(command("predict", *words, IMAGE).exception)
+    next(Path("private/.results/r").glob("4-*")).write_bytes(b"half")
+    with pytest.raises(ConfigError, match="is damaged"):
+        quorate.load("r")
+
+
+def test_a_new_run_of_the_same_name_puts_the_earlier_result_aside(federation, tmp_path):
+    first = federation.run().report
+    shutil.rmtree(tmp_path / "blobs")
+    second = federation.run(seed=1, rounds={"versions": 1}).report
+    assert [predicted(run)["sha256"] for run in RESULTS.runs()] == [second.adapter_sha256, first.adapter_sha256]
