@@ -1,6 +1,8 @@
 """`quorate report`: a run as text, JSON, an HTML page or scalars. Imports torch only to classify pictures."""
 
+from contextlib import suppress
 from pathlib import Path
+from typing import Any
 
 import click
 
@@ -10,11 +12,11 @@ from quorate.orchestrator.api.functions import load
 from quorate.orchestrator.cli.options import FILE
 from quorate.orchestrator.cli.runs import warn_if_incomplete
 from quorate.orchestrator.monitoring.mlflow import write as write_to_mlflow
-from quorate.orchestrator.reports import plain_text
+from quorate.orchestrator.reports import plain_text, site_results
 from quorate.orchestrator.reports.html.file import write_page
 from quorate.orchestrator.reports.run_catalog import RunCatalog
 from quorate.orchestrator.storage.keys import valid_run_name
-from quorate.schemas.errors import ConfigError
+from quorate.schemas.errors import ConfigError, SettingsError
 from quorate.schemas.timeline import RunTimeline, TimelineRound
 
 
@@ -46,7 +48,10 @@ def report(
         raise ConfigError("--pictures needs --html")
     catalog = RunCatalog(settings.read())
     valid_run_name(name)
-    if tensorboard is not None:
+    is_plain = not as_json and all(option is None for option in (version, html, tensorboard, mlflow))
+    if is_plain and (own := _only_at_site(catalog, name)):
+        site_results.print_scores(own, formatting.stdout())
+    elif tensorboard is not None:
         _write_scalars(catalog, name, tensorboard)
     elif mlflow is not None:
         write_to_mlflow(catalog.events(name), mlflow, name)
@@ -56,6 +61,14 @@ def report(
     else:
         _print(catalog.timeline(name), version, as_json)
     warn_if_incomplete(catalog)
+
+
+def _only_at_site(catalog: RunCatalog, name: str) -> list[dict[str, Any]]:
+    """The own scores of the site in this folder, unless the coordinator's record of the run is here too."""
+    own = [row for row in site_results.scores_here() if row["run"] == name]
+    with suppress(SettingsError):  # a site has no storage credentials
+        return [] if own and name in catalog.names() else own
+    return own
 
 
 def _print(timeline: RunTimeline, version: int | None, as_json: bool) -> None:
