@@ -15,11 +15,15 @@ log = structlog.get_logger()
 
 @dataclass(frozen=True)
 class Step:
-    """The number of images just encoded, the seconds this took, and how many files of their owner are left."""
+    """The number of images just encoded, the seconds this took, and how many files of their owner are left.
+
+    cached: files that needed no encoding, since the step before.
+    """
 
     encoded: int
     seconds: float
     left: int
+    cached: int = 0
 
 
 Listener = Callable[[Step], None]
@@ -67,8 +71,15 @@ def report(step: Step, rate: EncodingRate) -> None:
     """Pass a step to this thread's listener; without one, add it to the rate and log that when it is due."""
     if listener := _LISTENER.get():
         listener(step)
-        return
+    else:
+        log_if_due(step, rate)
+
+
+def log_if_due(step: Step, rate: EncodingRate, total: int | None = None) -> None:
+    """Add a step to the rate, and log the progress when it is due. total: of all files, if the step is about them."""
     rate.add(step)
     if rate.is_due():
-        log.info("encoding images", encoded=rate.encoded, left=step.left, per_second=round(rate.per_second, 1))
+        whole = {} if total is None else {"done": total - step.left, "total": total}
+        speed = {"per_second": round(rate.per_second, 1), "left_s": round(step.left / rate.per_second)}
+        log.info("encoding images", **whole, encoded=rate.encoded, left=step.left, **speed)
         rate.reported()

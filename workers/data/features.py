@@ -39,6 +39,9 @@ MIN_CHUNK = 32
 """Images in the first chunk, so that something is cached soon; later at least as many for each torch thread, because a
 backbone takes as long for fewer."""
 
+MIN_BATCHES = 4
+"""Batches that take the place of MIN_CHUNK if they are fewer images. A CPU may take seconds for each image."""
+
 FAST_S, SLOW_S = 1.0, 4.0
 """Seconds for a chunk: below the first, later chunks are twice as large; above the second, half as large."""
 
@@ -93,8 +96,9 @@ class Features:
 
     def __init__(self, backbone: Backbone, cache: Path) -> None:
         self.backbone: Backbone = with_defaults(backbone, Backbone)
+        self.backbone.use_cache(cache)
         self.cache = FeatureCache(cache, backbone.fingerprint)
-        self._rate, self._chunk_size = EncodingRate(), MIN_CHUNK
+        self._rate, self._chunk_size, self._cached = EncodingRate(), 0, 0
 
     def images(self, paths: Sequence[Path]) -> Encoded:
         """Features in the order of the paths. Raises DataError naming a file that cannot be read."""
@@ -108,6 +112,16 @@ class Features:
         data = b"".join(result.features[k] for k in result.keys)
         rows = np.frombuffer(data, dtype="<f2").reshape(len(result.keys), self.backbone.dim)
         return Encoded(torch.from_numpy(rows.astype(np.float32)), result.encodes)
+
+    def missing(self, paths: Sequence[Path]) -> list[Path]:
+        """One file for each image whose feature is not cached. Raises DataError naming a file that cannot be read."""
+        files: dict[str, Path] = {}
+        with self.cache.reading() as cached:
+            for start in range(0, len(paths), MAX_CHUNK):
+                by_key = {_key(path): path for path in paths[start : start + MAX_CHUNK]}
+                known = cached(by_key, 2 * self.backbone.dim)
+                files |= {k: path for k, path in by_key.items() if k not in known}
+        return list(files.values())
 
     def texts(self, classes: Sequence[str], prompts: Sequence[str]) -> torch.Tensor:
         """One unit row per class, float32 (K, D): the mean of its normalised prompt embeddings, normalised."""
@@ -128,18 +142,20 @@ class Features:
     def _encode_unclaimed(self, paths: Sequence[Path], claims: EncodingClaims) -> _Result:
         """Encode the images that no other process is encoding. Holds no claims when it returns."""
         result, began = _Result(), time.monotonic()
+        self._chunk_size = self._chunk_size or self._min_chunk
         threaded = len(paths) > min(self._chunk_size, MAX_CHUNK)
         with closing(prefetch(self._chunks(paths, claims), threaded=threaded)) as chunks:
             for chunk in chunks:
                 result.features |= chunk.cached
                 result.keys += chunk.keys
                 result.claimed |= chunk.claimed
+                self._cached += len(chunk.keys) - len(chunk.fresh) - len(chunk.claimed)
                 if chunk.fresh:
                     result.features |= run_to_end(partial(self._encode, chunk))
                     claims.drop(chunk.fresh)
                     result.encodes += len(chunk.fresh)
-                    seconds = time.monotonic() - began
-                    report(Step(len(chunk.fresh), seconds, len(paths) - len(result.keys)), self._rate)
+                    seconds, cached, self._cached = time.monotonic() - began, self._cached, 0
+                    report(Step(len(chunk.fresh), seconds, len(paths) - len(result.keys), cached), self._rate)
                     self._resize_chunks(seconds)
                 began = time.monotonic()
         return result
@@ -148,7 +164,11 @@ class Features:
         """Choose the size of later chunks by how long the last one took."""
         size = self._chunk_size
         wanted = 2 * size if seconds < FAST_S else size // 2 if seconds > SLOW_S else size
-        self._chunk_size = min(MAX_CHUNK, max(wanted, MIN_CHUNK * torch.get_num_threads()))
+        self._chunk_size = min(MAX_CHUNK, max(wanted, self._min_chunk * torch.get_num_threads()))
+
+    @property
+    def _min_chunk(self) -> int:
+        return min(MIN_CHUNK, MIN_BATCHES * self.backbone.image_batch)
 
     def _chunks(self, paths: Sequence[Path], claims: EncodingClaims) -> Iterator[_Chunk]:
         """The files in chunks that have at most `_chunk_size` images to encode, already decoded."""

@@ -2,6 +2,7 @@
 
 from abc import abstractmethod
 from collections.abc import Sequence
+from pathlib import Path
 from typing import Protocol
 
 import torch
@@ -56,9 +57,17 @@ class Backbone(Protocol):
         return False
 
     @property
+    def image_batch(self) -> int:
+        """How many images it encodes together. Fewer take as long."""
+        return 32
+
+    @property
     def untrained(self) -> str:
         """Why its image tower cannot be trained, as the end of a sentence; empty if it can."""
         return ""
+
+    def use_cache(self, folder: Path) -> None:
+        """Learn of a folder in which it may remember its fingerprint, before that is asked for."""
 
     def check_weights(self) -> None:
         """Check that the weights fit the architecture, before the model is built. Raises ConfigError."""

@@ -4,6 +4,7 @@ open_clip is imported only when it is needed.
 """
 
 import logging
+import re
 from collections.abc import Iterator
 from contextlib import contextmanager, nullcontext
 from dataclasses import dataclass, replace
@@ -26,6 +27,9 @@ SHAPES_ONLY = torch.device("meta")
 
 PATCH_EMBEDDING = "visual.positional_embedding"
 """One row for each patch of an image, and one for the whole."""
+
+MANY_PATCHES = 196
+"""With so many patches, a CPU is as fast per image in a batch of one. With 49 (ViT-B/32) it takes 1.6 times as long."""
 
 NAME_ARCHITECTURE = (
     "set model.backbone.params.model to the model they were trained as, or model.backbone.params.weights to a folder "
@@ -61,6 +65,15 @@ class Checkpoint:
     def model_config(self) -> dict[str, Any]:
         """The architecture without the hash of its tokenizer, which open_clip would refuse."""
         return {key: value for key, value in self.architecture.items() if key != "tokenizer"}
+
+    @property
+    def cpu_image_batch(self) -> int:
+        """Images that a CPU encodes together: one if that is as fast, because then nothing is padded."""
+        vision = self.architecture["vision_cfg"]
+        of_timm = re.search(r"patch(\d+)", str(vision.get("timm_model_name")))
+        size, patch = vision.get("image_size", 224), int(of_timm[1]) if of_timm else vision.get("patch_size")
+        has_many = isinstance(size, int) and isinstance(patch, int) and size**2 >= MANY_PATCHES * patch**2
+        return 1 if has_many else self.cpu_batch
 
     @property
     def needs_tanh(self) -> bool:

@@ -3,8 +3,9 @@
 import copy
 import hashlib
 from abc import abstractmethod
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from functools import cached_property
+from pathlib import Path
 from typing import Any
 
 import structlog
@@ -18,8 +19,9 @@ from quorate.workers import device as devices
 from quorate.workers.models import _prompt_embeddings, _siglip
 from quorate.workers.models._base import Backbone
 from quorate.workers.models._build import SHAPES_ONLY, Checkpoint, Precision, build, library
-from quorate.workers.models._reproducible import deterministic, encode
+from quorate.workers.models._reproducible import batch_size, deterministic, encode
 from quorate.workers.models._weights import inspect, one_line
+from quorate.workers.models._weights_hash import weights_hash
 from quorate.workers.pixels.image_transform import ImageTransform
 
 log = structlog.get_logger()
@@ -37,6 +39,8 @@ class Clip(Backbone):
 
     The first use of the weights raises ConfigError if they are missing or do not fit the architecture.
     """
+
+    _cache: Path | None = None
 
     @abstractmethod
     def find(self) -> Checkpoint:
@@ -57,12 +61,15 @@ class Clip(Backbone):
         build(self.checkpoint, SHAPES_ONLY)
         self._tokenizer  # noqa: B018  (loaded here, or refused)
 
+    def use_cache(self, folder: Path) -> None:
+        """Remember the hash of the weights in this folder."""
+        self._cache = folder
+
     @cached_property
     def fingerprint(self) -> str:
         """Hex sha256 over the weights' bytes, the architecture, the preprocessing and a precision other than fp32."""
         found = self.checkpoint
-        with found.weights.open("rb") as f:
-            weights = hashlib.file_digest(f, "sha256").hexdigest()
+        weights = weights_hash(found.weights, self._cache)
         other = [] if found.precision == "fp32" else [found.precision]
         return hashlib.sha256(canonical([weights, found.architecture, found.preprocess, *other])).hexdigest()
 
@@ -70,6 +77,11 @@ class Clip(Backbone):
     def dim(self) -> int:
         """Length of a feature vector."""
         return int(self.checkpoint.architecture["embed_dim"])
+
+    @property
+    def image_batch(self) -> int:
+        """How many images it encodes together. Fewer are padded."""
+        return batch_size(self.device, self.checkpoint.cpu_image_batch)
 
     @cached_property
     def scale(self) -> float:
@@ -89,17 +101,15 @@ class Clip(Backbone):
 
     def encode_images(self, batch: torch.Tensor) -> torch.Tensor:
         """Features of preprocessed images: float32 (B, 3, H, W) -> float32 (B, D) on CPU, raw, not normalised."""
-        model, dtype = self._model, DTYPES[self.checkpoint.precision]
-        return self._encode(lambda rows: model.encode_image(rows.to(dtype)), batch)
+        model, dtype, size = self._model, DTYPES[self.checkpoint.precision], self.checkpoint.cpu_image_batch
+        return encode(lambda rows: model.encode_image(rows.to(dtype)), batch, self.device, self.dim, size)
 
     def encode_texts(self, texts: Sequence[str]) -> torch.Tensor:
         """Features of N texts: float32 (N, D) on CPU, raw, not normalised. Longer texts than the context are cut."""
         if not texts:
             return torch.zeros(0, self.dim)
-        return self._encode(self._model.encode_text, self._tokenizer(list(texts)))
-
-    def _encode(self, tower: Callable[[torch.Tensor], torch.Tensor], rows: torch.Tensor) -> torch.Tensor:
-        return encode(tower, rows, self.device, self.dim, self.checkpoint.cpu_batch)
+        tower, tokens = self._model.encode_text, self._tokenizer(list(texts))
+        return encode(tower, tokens, self.device, self.dim, self.checkpoint.cpu_batch)
 
     def overlong(self, texts: Sequence[str]) -> list[str]:
         """The texts that are too long for the text tower to read to the end. Builds no model. Raises ConfigError."""

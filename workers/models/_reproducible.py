@@ -24,6 +24,11 @@ and two batches of ViT-L/14 at 336 pixels fit into 8 GB."""
 Rows = list[torch.Tensor]
 
 
+def batch_size(device: torch.device, cpu_batch: int) -> int:
+    """The rows in a batch on a device."""
+    return cpu_batch if device.type == "cpu" else BATCH_OF.get(device.type, BATCH)
+
+
 def encode(
     tower: Callable[[torch.Tensor], torch.Tensor],
     batch: torch.Tensor,
@@ -41,7 +46,7 @@ def encode(
         with torch.no_grad():
             return tower(_on(device, rows)).float().cpu()
 
-    size = cpu_batch if device.type == "cpu" else BATCH_OF.get(device.type, BATCH)
+    size = batch_size(device, cpu_batch)
     batches = [_padded(rows, size) for rows in torch.split(batch, size)] if len(batch) else []
     with deterministic() as threads:
         parallel = PARALLEL.get(device.type, threads)

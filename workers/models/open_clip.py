@@ -6,7 +6,7 @@ This module finds the weights and checks their activation; `_clip` uses them.
 import logging
 from collections.abc import Iterator
 from contextlib import contextmanager
-from dataclasses import asdict, replace
+from dataclasses import replace
 from difflib import get_close_matches
 from importlib.util import find_spec
 from pathlib import Path
@@ -20,13 +20,23 @@ from quorate.schemas.base import Frozen
 from quorate.schemas.errors import ConfigError
 from quorate.workers.models import _folder, _transformers
 from quorate.workers.models._build import Checkpoint, Precision, library
+from quorate.workers.models._bundled import MEAN, STD
 from quorate.workers.models._clip import Clip
 from quorate.workers.models._fit import FitParameter, with_fit
+from quorate.workers.models._siglip import CPU_BATCH
 from quorate.workers.models._weights import HINT, one_line
 
 LOCAL = "local-dir:"
 
 DOWNLOAD_HINT = "check the connection, or use a local file or folder: model.backbone.params.weights"
+
+PREPROCESS = {
+    "mode": "RGB", "mean": MEAN, "std": STD, "interpolation": "bicubic", "resize_mode": "shortest", "fill_color": 0,
+}  # fmt: skip
+"""The defaults of open_clip's PreprocessCfg. A run on cached features need not import open_clip for them."""
+
+FULL_SIZE = 224
+"""Pixels a side from which a model counts as large. Smaller ones are faster in large batches."""
 
 log = structlog.get_logger()
 
@@ -90,8 +100,9 @@ class OpenClip(Clip):
         if self.params.precision != "fp32" and "multimodal_cfg" in found.architecture:
             raise ConfigError("open_clip computes CoCa only in fp32", hint="leave out model.backbone.params.precision")
         size = found.architecture["vision_cfg"].get("image_size", 224)
-        preprocess = asdict(library().transform.PreprocessCfg(**{**found.preprocess, "size": size}))
-        return replace(found, preprocess=with_fit(preprocess, self.params.fit), precision=self.params.precision)
+        preprocess = with_fit({"size": size} | PREPROCESS | found.preprocess, self.params.fit)
+        batch = CPU_BATCH if isinstance(size, int) and size >= FULL_SIZE else found.cpu_batch
+        return replace(found, preprocess=preprocess, precision=self.params.precision, cpu_batch=batch)
 
     def _locate(self) -> Checkpoint:
         model, where = self.params.model or "", self.params.weights
