@@ -58,9 +58,14 @@ class TowerModel(nn.Module):
         device = next((p.device for p in tower.parameters()), x.device)
         weights = self.trained_weights(device) if torch.is_grad_enabled() else on_device(self.weights(), device)
         with repeatable_attention(device), bf16(device) if self.precision == "bf16" else nullcontext():
-            features = functional_call(tower, weights, (x.to(device),))
+            features = self.features(x.to(device), weights)
         logits: torch.Tensor = self.readout(features.float().to(x.device))
         return logits
+
+    def features(self, x: torch.Tensor, weights: Tensors) -> torch.Tensor:
+        """The output of the tower with these weights, (B, D). Everything is on the tower's device."""
+        features: torch.Tensor = functional_call(self.tower(), weights, (x,))
+        return features
 
     @torch.no_grad()
     def settled(self) -> nn.Module:

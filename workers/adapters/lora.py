@@ -1,16 +1,18 @@
 """LoRA: low-rank changes of the image tower."""
 
 import math
+import operator
 from collections.abc import Callable
 from textwrap import shorten
 
 import torch
-from pydantic import PositiveFloat, PositiveInt
+from pydantic import Field, PositiveFloat, PositiveInt
 from torch import nn
 
 from quorate.schemas.base import Frozen
 from quorate.schemas.errors import ConfigError
 from quorate.workers.adapters._factored_weight import FactoredWeight
+from quorate.workers.adapters._frozen_blocks import FrozenBlocks, block_names
 from quorate.workers.adapters._image_tower import Precision, TowerModel, image_tower, matrices, parameter_name
 from quorate.workers.setting import Setting
 from quorate.workers.tensors import Tensors
@@ -25,7 +27,11 @@ class LowRank(TowerModel):
 
     def __init__(self, tower: nn.Module, setting: Setting, params: "Lora.Params", generator: torch.Generator) -> None:
         super().__init__(tower, setting.texts, setting.scale, params.precision)
-        available = matrices(tower)
+        available, self.frozen = matrices(tower), None
+        if params.blocks:
+            frozen, trained = _split(block_names(tower), params.blocks)
+            available = {name: w for name, w in available.items() if name.startswith(tuple(f"{b}." for b in trained))}
+            self.frozen = FrozenBlocks(tower, len(frozen), setting) if frozen else None
         selected = {name: w for name, w in available.items() if any(t in name for t in params.targets or ("",))}
         if not selected:
             targets, names = " or ".join(params.targets) or "anything", shorten(", ".join(available) or "none", 200)
@@ -48,6 +54,12 @@ class LowRank(TowerModel):
         """The same, without computing the matrices where layers can do without."""
         return {name: self._factored(name) for name in self.names}
 
+    def features(self, x: torch.Tensor, weights: Tensors) -> torch.Tensor:
+        """The output of the tower, from that of its frozen blocks where this is faster."""
+        if self.frozen and self.frozen.applies_to(x):
+            return self.frozen.features(x, weights)
+        return super().features(x, weights)
+
     def _weight(self, name: str) -> torch.Tensor:
         return self._factored(name).whole
 
@@ -55,6 +67,16 @@ class LowRank(TowerModel):
         weight = self.base(name)
         up, down = (self.get_parameter(f"{parameter_name(name)}-{part}").to(weight.device) for part in ("up", "down"))
         return FactoredWeight.of(weight, self.scaling * up, down)
+
+
+def _split(blocks: list[str], last: int) -> tuple[list[str], list[str]]:
+    """The frozen blocks, and the last ones. Raises ConfigError if there are not so many."""
+    if not blocks:
+        raise ConfigError("lora: `blocks` needs a vision transformer or a ResNet", hint="choose matrices by `targets`")
+    if last > len(blocks):
+        hint = f"set blocks: {len(blocks)} or fewer"
+        raise ConfigError(f"lora: `blocks` is {last}, but this image tower has only {len(blocks)}", hint=hint)
+    return blocks[:-last], blocks[-last:]
 
 
 class Lora:
@@ -76,13 +98,14 @@ class Lora:
 
         targets: change only matrices whose names contain one of these. By default all matrices change; `[attn]` selects
         the attention of a ViT. precision: `bf16` is faster on GPUs that support it (Ampere and newer); other devices
-        compute in fp32.
+        compute in fp32. blocks: change only the last so many blocks. A CPU then computes the others once per image.
         """
 
         rank: PositiveInt = 4
         alpha: PositiveFloat = 8.0
         targets: tuple[str, ...] = ()
         precision: Precision = "fp32"
+        blocks: PositiveInt | None = Field(default=None, exclude_if=operator.not_)
 
     def __init__(self, params: Params) -> None:
         self.params = params
