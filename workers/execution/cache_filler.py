@@ -4,7 +4,7 @@ import contextlib
 from collections.abc import Sequence
 from pathlib import Path
 
-from quorate.workers.data.encoding_progress import Step, reporting_to
+from quorate.workers.data.encoding_progress import EncodingRate, Step, log_if_due, reporting_to
 from quorate.workers.data.features import Features
 from quorate.workers.data.owners import Owners
 
@@ -21,18 +21,19 @@ class CacheFiller:
 
     def __init__(self) -> None:
         self._owners: Owners | None = None
-        self._position, self._is_done = 0, False
+        self._position, self._is_done, self._rate = 0, False, EncodingRate()
 
     def fill(self, features: Features, owners: Owners, deadline_s: float) -> int:
         """Encode some images and return their number, which is 0 only if all are cached. Raises DataError."""
         if owners is not self._owners:
-            self._owners, self._position, self._is_done = owners, 0, False
+            self._owners, self._position, self._is_done, self._rate = owners, 0, False, EncodingRate()
         paths = [path for owner in (owners.clients | owners.held_out).values() for path in owner.images.paths]
         steps: list[Step] = []
 
         def note(step: Step) -> None:
             steps.append(step)
             self._position = len(paths) - step.left
+            log_if_due(step, self._rate, len(paths))
             if sum(done.seconds for done in steps) > SHARE * deadline_s:
                 raise _TimeIsUp
 

@@ -1,0 +1,73 @@
+"""How long encoding takes: the estimate beforehand, the line of a run, and the log of a worker."""
+
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+import structlog
+import torch
+
+from quorate.orchestrator.api import encoding_time
+from quorate.orchestrator.monitoring.encoding_line import EncodingLine
+from quorate.schemas.events import AnsweredEvent, DescribedEvent
+from quorate.workers.data import encoding_progress, features
+from quorate.workers.data.encoding_progress import Step
+from quorate.workers.data.features import Features
+from quorate.workers.data.owners import read_owners
+from quorate.workers.execution.cache_filler import CacheFiller
+from tests.support.toys import TOY, ToyBackbone, experiment, paint
+
+
+def expecting(sites: list[str] | None, clients: dict[str, int]) -> EncodingLine:
+    line = EncodingLine(sites)
+    line.expect(DescribedEvent(clients={name: {"train": n - 10, "val": 0, "test": 10} for name, n in clients.items()}))
+    return line
+
+
+def test_cached_images_count_as_done_but_not_for_the_speed() -> None:
+    line = expecting(None, {"a": 600, "b": 1000})
+    # 1,200 images are left, and 10 take 5 s.
+    assert line.after_step(Step(10, 5.0, left=200, cached=390)) == "encoding images: 400 of 1,600, up to 10 min left"
+    assert line.after_step(Step(1200, 600.0, left=0)) == "encoding images: 1,600 of 1,600"
+
+
+def test_images_that_were_not_announced_raise_the_total() -> None:
+    assert EncodingLine(None).after_step(Step(4, 2.0, left=20)) == "encoding images: 4 of 24, up to 10 s left"
+
+
+def test_the_slowest_site_decides_and_its_processes_work_at_the_same_time() -> None:
+    line = expecting(["st-anne", "west"], {"st-anne.a": 100, "st-anne.b": 120, "west": 1000})
+    for task, encodes in (("west-0", 500), ("west-1", 0), ("st-anne-2", 10), ("st-anne-3", 10)):
+        text = line.after_task(AnsweredEvent(task=f"v0-encode-{task}", encodes=encodes, seconds=30), at=100)
+    assert text == "encoding images: 520 of 1,220, up to 5 min left at st-anne"  # 200 images at 20 in 30 s
+
+
+def test_a_worker_logs_done_total_and_time_left(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(encoding_progress, "REPORT_EVERY_S", 0)
+    monkeypatch.setattr(features, "MAX_CHUNK", 5)
+    data = experiment(paint(tmp_path / "images", per_class=3)).data
+    assert data is not None
+    owners = read_owners(data, seed=0, cache=tmp_path)
+    with structlog.testing.capture_logs() as said:
+        CacheFiller().fill(Features(TOY, tmp_path), owners, deadline_s=10**6)
+    total = sum(len(owner.images) for owner in (owners.clients | owners.held_out).values())
+    assert [(line["done"], line["total"]) for line in (said[0], said[-1])] == [(5, total), (total, total)]
+    assert said[-1]["left_s"] == 0
+
+
+def test_the_estimate_is_for_the_images_that_are_not_cached(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    clock = SimpleNamespace(now=0.0, monotonic=lambda: clock.now)
+
+    class MinutePerImage(ToyBackbone):
+        def encode_images(self, batch: torch.Tensor) -> torch.Tensor:
+            clock.now += 60 * len(batch)
+            return super().encode_images(batch)
+
+    monkeypatch.setattr(encoding_time, "time", clock)
+    paths = sorted(paint(tmp_path / "images", domains=["noisy"], per_class=3).rglob("*.png"))[:7]
+    slow = Features(MinutePerImage(MinutePerImage.Params()), tmp_path)
+    slow.images(paths[:2])
+    said = [list(encoding_time.encoding_time(slow, some)) for some in (paths, paths[:2], [tmp_path / "lost.png"])]
+    assert said == [
+        ["the first run encodes 5 images: about 5 min on this machine"], ["the features of all images are cached"], [],
+    ]  # fmt: skip
