@@ -14,6 +14,28 @@ services:
       QUORATE_S3_PUBLIC: ${S3_PUBLIC:-}
     volumes: ["keys:/keys", "pool-key:/keys/pool"]
 
+  # Takes the keys of invited sites, and shows sites in Celery Flower.
+  relay:
+    image: ${QUORATE_IMAGE:-quorate:local}
+    pull_policy: never
+    command: [quorate, relay]
+    environment:
+      QUORATE_BUS: redis://redis:6379/0
+      QUORATE_STATE: redis://redis:6379/1
+      QUORATE_REDIS_PASSWORD: ${REDIS_PASSWORD}
+      QUORATE_KEYS: /keys
+    volumes: ["keys:/keys"]
+    depends_on:
+      volumes: {condition: service_completed_successfully}
+      redis: {condition: service_healthy, restart: true}
+    user: "10001:10001"
+    read_only: true
+    cap_drop: [ALL]
+    security_opt: ["no-new-privileges:true"]
+    init: true
+    tmpfs: [/tmp]
+    restart: unless-stopped
+
   # Has the key of the pool and no other.
   worker:
     environment:

@@ -1,6 +1,6 @@
 # The whole system on one machine: `make env`, then `docker compose up`. More workers: `--scale worker=5`.
-# GPUs for the workers: `-f compose.yaml -f compose.gpu.yaml`. Signatures and sites: compose.signed.yaml.
-# See docs/deploy.md.
+# GPUs for the workers: `-f compose.yaml -f compose.gpu.yaml`. Signatures: compose.signed.yaml.
+# A coordinator for sites: compose.public.yaml. A site: compose.site.yaml. See docs/deploy.md.
 name: quorate
 
 # Every container: no root, no capability, nothing to write on but /tmp and its volumes.

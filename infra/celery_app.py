@@ -10,12 +10,14 @@ import json
 import os
 import threading
 from collections.abc import Callable, Sequence
+from functools import partial
 from queue import Empty, SimpleQueue
 from typing import Any, Protocol
 from urllib.parse import parse_qs, urlsplit
 
 from celery import Celery, Task, signals
 from celery.apps import worker as celery_worker
+from celery.events import EventDispatcher
 from celery.exceptions import SoftTimeLimitExceeded, TimeLimitExceeded
 from celery.platforms import EX_OK
 from kombu.connection import Connection
@@ -45,7 +47,7 @@ class TaskHandler(Protocol):
     """What a worker does with tasks. Copied into each child process, so it has only plain values before `start`."""
 
     is_confined: bool
-    """Whether it has the Redis user of a site, which may use neither Celery's remote control nor its events."""
+    """Whether it has the Redis user of a site, which may use neither Celery's remote control nor its channels."""
 
     def start(self, child: int) -> bool:
         """Called once in each child process, before its first task. Returns whether it can work. child: its number."""
@@ -69,6 +71,9 @@ class TaskHandler(Protocol):
     def report_lost(self, failure: TaskFailure) -> None:
         """Called when a task has ended and could not report that itself."""
 
+    def send_event(self, type: str, **fields: Any) -> None:
+        """Called in the parent of a confined worker with each of Celery's events. It must not block."""
+
     def log(self) -> None:
         """Set up logging, in the parent and in each child."""
 
@@ -77,7 +82,13 @@ class _Connection(Connection):
     def info(self) -> dict[str, Any]:
         """What logs and monitors show. Without the password, which kombu keeps in the host name of a socket."""
         info: dict[str, Any] = super().info()  # type: ignore[no-untyped-call]
-        return info | {"transport": "redis", "hostname": maybe_sanitize_url(info["hostname"])}
+        return info | {"transport": "rediss" if self.ssl else "redis", "hostname": maybe_sanitize_url(info["hostname"])}
+
+
+class _ConfinedDispatcher(EventDispatcher):  # type: ignore[misc]
+    def send(self, type: str, **fields: Any) -> None:
+        if self.enabled:
+            self.app.handler.send_event(type, **fields)
 
 
 class App(Celery):  # type: ignore[misc]
@@ -146,13 +157,15 @@ def make_app(url: str, handler: TaskHandler | None = None, *, socket_timeout_s: 
         },
         # Otherwise kombu accepts any certificate of a `rediss://` URL. TLS options in the URL take precedence.
         broker_use_ssl={"ssl_cert_reqs": "required"} if urlsplit(url).scheme == "rediss" else False,
-        worker_send_task_events=False,  # until a monitor asks for them; Flower does so every five seconds
+        worker_send_task_events=app.is_confined,  # for others once a monitor asks; Flower does every five seconds
         worker_enable_remote_control=not app.is_confined,
         task_track_started=True,
         worker_hijack_root_logger=False,
         worker_redirect_stdouts=False,
     )
     app.amqp.Connection = _Connection
+    if app.is_confined:
+        app.events.Dispatcher = partial(_ConfinedDispatcher, app=app)
     if handler is not None:
         app.register_task(_Execute())
         _connect(handler)
@@ -182,7 +195,6 @@ def run_worker(app: App, *, name: str, queue: str, processes: int) -> int:
         quiet=True,
         without_gossip=True,
         without_mingle=True,
-        without_heartbeat=app.is_confined,
     )
     node.start()
     # A cold shutdown is normal here, but Celery counts it as a failure.

@@ -16,7 +16,7 @@ import urllib3
 from urllib3.connection import HTTPConnection, HTTPSConnection
 
 from quorate.infra.proxy import proxy_error, tunnel
-from quorate.infra.tls import certificate_error
+from quorate.infra.tls import certificate_error, trusted
 from quorate.schemas.errors import BlobCorrupt, BlobError, BlobExists, BlobMissing, BlobUnavailable, GrantRefused
 from quorate.schemas.messages import Grant
 
@@ -173,6 +173,10 @@ class _Connection(HTTPConnection):
 
 
 class _TlsConnection(HTTPSConnection):
+    def connect(self) -> None:
+        self.ca_cert_data = trusted()
+        super().connect()
+
     def _new_conn(self) -> socket.socket:
         return tunnel(self.host, self.port) or super()._new_conn()
 

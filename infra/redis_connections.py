@@ -4,7 +4,7 @@ import socket
 
 import redis
 
-from quorate.infra import proxy
+from quorate.infra import proxy, tls
 
 
 class Connection(redis.Connection):
@@ -18,6 +18,10 @@ class Connection(redis.Connection):
 
 class TlsConnection(redis.SSLConnection, Connection):
     """For `rediss://`: SSLConnection wraps the socket that `Connection` opens."""
+
+    def _connect(self) -> socket.socket:
+        self.ca_data = tls.trusted() or self.ca_data
+        return super()._connect()  # type: ignore[no-untyped-call,no-any-return]
 
 
 PROXIED: dict[type, type[Connection]] = {redis.Connection: Connection, redis.SSLConnection: TlsConnection}

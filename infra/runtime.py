@@ -9,7 +9,7 @@ from functools import cache
 from pathlib import Path
 from typing import Any
 
-from quorate.infra import proxy
+from quorate.infra import proxy, tls
 from quorate.infra.access.keyring import LiveKeyring
 from quorate.infra.access.signatures import WorkerKey
 from quorate.infra.blobs import BlobStore, FileBlobs
@@ -131,8 +131,9 @@ def connect_stream(settings: Settings, clock: Clock, notify: Notify = ignore) ->
 
 
 def connect_worker(settings: Settings, site: str | None) -> tuple[StreamWriter, StateStore]:
-    """As `connect_stream`, for a worker. From now on this process uses the proxy of the settings."""
+    """As `connect_stream`, for a worker. From now on this process uses the proxy and the CA of the settings."""
     proxy.use(settings.proxy)
+    tls.trust(settings.ca)
     first = worker_key(site)
     if first is None or settings.state.startswith("file:"):
         return connect_stream(settings, WallClock())

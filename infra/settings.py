@@ -22,6 +22,7 @@ from pydantic_settings import BaseSettings, PydanticBaseSettingsSource, Settings
 from pydantic_settings import SettingsError as _SourceError
 
 from quorate.infra.formats.text_encoding import marked_encoding
+from quorate.infra.tls import ca_certificate
 from quorate.schemas.errors import ConfigError, SettingsError
 
 PREFIX = "QUORATE_"
@@ -47,9 +48,10 @@ def _endpoint(url: str) -> str:
     return url
 
 
-def _key_holder(url: str) -> str:
-    if url and not (re.fullmatch(r"https?://[^@/?#\s]+(/[\w/.-]*)?", url) and _port_is_right(url)):
-        raise ValueError("the address of a key holder looks like http://HOST:PORT or https://HOST:PORT")
+def key_holder_url(url: str) -> str:
+    """The URL, if it is empty or that of a key holder. Raises ValueError."""
+    if url and not (re.fullmatch(r"https?://[^@/?#\s]+(/[\w/.-]*)?|site:[\w.-]{1,64}", url) and _port_is_right(url)):
+        raise ValueError("the address of a key holder looks like http://HOST:PORT, https://HOST:PORT or site:NAME")
     return url
 
 
@@ -165,7 +167,8 @@ class Settings(BaseSettings):
     metrics: where the loop serves Prometheus metrics (`HOST:PORT`, or `PORT` of 127.0.0.1); empty: nowhere.
     tensorboard: a folder for TensorBoard, in which each run has a folder of its name; empty: none.
     mlflow: the tracking URI of an MLflow to which runs are logged; empty: none.
-    key_holder: the address of the key holder, for secure aggregation.
+    key_holder: the address of the key holder, for secure aggregation; `site:NAME` if it has joined by invitation.
+    ca: the certificate (PEM) of the CA that a worker trusts for Redis and S3, and for nothing else.
     keys: the folder with the keys of the loop. worker_key: that of a worker. With them, messages are signed.
     proxy: the HTTP proxy through which a worker reaches Redis and S3. It may contain a password.
     patience_s: seconds that the loop waits for a server that does not answer.
@@ -187,10 +190,11 @@ class Settings(BaseSettings):
     metrics: Address = ""
     tensorboard: str = Field(default="", max_length=4096)
     mlflow: str = Field(default="", max_length=4096, repr=False)
-    key_holder: Annotated[str, AfterValidator(_key_holder)] = ""
+    key_holder: Annotated[str, AfterValidator(key_holder_url)] = ""
     keys: str = Field(default="", max_length=4096)
     worker_key: SecretStr = SecretStr("")
     proxy: Annotated[str, AfterValidator(_proxy)] = Field(default="", repr=False)
+    ca: Annotated[str, AfterValidator(ca_certificate)] = Field(default="", repr=False)
     patience_s: float = Field(default=300.0, ge=0, le=86_400, allow_inf_nan=False)
 
     @field_validator("log", mode="before")

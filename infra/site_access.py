@@ -1,6 +1,6 @@
-"""How sites on other machines reach the servers of `quorate up`, which listen on loopback only.
+"""The addresses and secrets of `quorate up` with keys, whose servers listen on loopback only.
 
-A site forwards two ports through SSH, so it uses the same addresses as the stack's own machine.
+Sites come through the gateway. Or they forward two ports through SSH, and use the same addresses as this machine.
 """
 
 import json
@@ -15,10 +15,15 @@ from quorate.infra.local.free_ports import free_ports, is_free
 from quorate.schemas.base import canonical
 from quorate.schemas.errors import ConfigError
 
+FILE = "access.json"
+
 
 @dataclass(frozen=True)
 class SiteAccess:
-    """The ports and secrets of the stack, which stay the same when it starts again. password: of Valkey."""
+    """The ports and secrets of the stack, which stay the same when it starts again. password: of Valkey.
+
+    public, listen, certificate, key: the options of the gateway. key_holder: the address of an outside one.
+    """
 
     redis_port: int
     s3_port: int
@@ -26,6 +31,15 @@ class SiteAccess:
     key_holder_port: int = 0
     s3_secret: str = field(default_factory=lambda: secrets.token_hex(24), repr=False)
     flower_password: str = field(default_factory=lambda: secrets.token_urlsafe(12), repr=False)
+    public: str = ""
+    listen: str = ""
+    certificate: str = ""
+    key: str = ""
+    key_holder: str = ""
+
+    def save(self, folder: Path) -> None:
+        """Write `<folder>/access.json`."""
+        write_whole(folder / FILE, canonical(asdict(self)))
 
     @property
     def redis_url(self) -> str:
@@ -40,7 +54,7 @@ class SiteAccess:
 
 def site_access(folder: Path) -> SiteAccess:
     """What `<folder>/access.json` holds, or a new one. Raises ConfigError if another program uses a port of it."""
-    path = folder / "access.json"
+    path = folder / FILE
     if path.exists():
         access = SiteAccess(**json.loads(path.read_text(encoding="utf-8")))
     else:
@@ -52,8 +66,19 @@ def site_access(folder: Path) -> SiteAccess:
             raise ConfigError(f"another program uses port {port}, to which the sites connect", hint=hint)
     if not access.key_holder_port or not is_free(access.key_holder_port):  # no site connects to it
         access = replace(access, key_holder_port=min(set(free_ports(3)) - {access.redis_port, access.s3_port}))
-    write_whole(path, canonical(asdict(access)))  # the file of an earlier release lacks some fields
+    access.save(folder)  # the file of an earlier release lacks some fields
     return access
+
+
+def is_public(folder: Path) -> bool:
+    """Whether the stack of this folder has been started with a public address."""
+    return (folder / FILE).exists() and bool(json.loads((folder / FILE).read_text(encoding="utf-8")).get("public"))
+
+
+def read_environment(path: Path) -> dict[str, str]:
+    """The variables in a file that `write_environment` has written. Raises OSError."""
+    words = shlex.split(path.read_text(encoding="utf-8"))
+    return {name: value for name, _, value in (word.partition("=") for word in words if word != "export")}
 
 
 def write_environment(path: Path, env: Mapping[str, str]) -> None:

@@ -1,4 +1,7 @@
-"""Finds certificate errors in the errors of any client library, because a retry cannot solve them."""
+"""The CA that this process trusts for Redis and S3, and the certificate errors in the errors of any client library.
+
+A retry cannot solve such an error.
+"""
 
 import ssl
 from datetime import UTC, datetime
@@ -6,6 +9,29 @@ from datetime import UTC, datetime
 _TIMES = (9, 10)
 """OpenSSL's codes for certificates that are not valid yet, and that have expired."""
 HINT = "SSL_CERT_FILE may name the file of its CA"
+
+_ca: str | None = None
+
+
+def trust(ca: str) -> None:
+    """Trust this CA (PEM) on all further connections to Redis and S3, and on no others. Empty: the system's."""
+    global _ca  # noqa: PLW0603
+    _ca = ca or None
+
+
+def trusted() -> str | None:
+    """The CA that `trust` has set."""
+    return _ca
+
+
+def ca_certificate(text: str) -> str:
+    """The text, if it is empty or a certificate in PEM format. Raises ValueError."""
+    try:
+        if text:
+            ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).load_verify_locations(cadata=text)
+    except (ssl.SSLError, TypeError):
+        raise ValueError("must be a certificate in PEM format; QUORATE_CA_FILE names a file with one") from None
+    return text
 
 
 def certificate_error(error: BaseException | None) -> str:

@@ -28,11 +28,15 @@ from quorate.infra.bus import queue
 from quorate.infra.local.forked_process import FORKS
 from quorate.infra.runtime import connect_worker, worker_key
 from quorate.infra.settings import read
+from quorate.infra.sites.events import EventWriter
 from quorate.infra.state import StateStore
 from quorate.infra.stream import StreamWriter
 from quorate.schemas.errors import ConfigError, QuorateError, StoreError
 from quorate.schemas.messages import TaskFailure, attempt_id, read_message, to_loop
 from quorate.workers.execution.heartbeat import HEARTBEAT_S
+from quorate.workers.governance.gate import Gate
+from quorate.workers.governance.ledger import Ledger
+from quorate.workers.governance.site_file import read_site_file
 
 if TYPE_CHECKING:
     import torch
@@ -70,11 +74,12 @@ class Process:
     faults: dict[int, tuple[float, float]] = field(default_factory=dict)
     is_confined: bool = False
     _worker: "Worker | None" = field(default=None, repr=False)
+    _events: EventWriter | None = field(default=None, repr=False)
     _stores: tuple[StreamWriter, StateStore] | None = field(default=None, repr=False)
 
     def __getstate__(self) -> dict[str, Any]:
         """The fields that are pickled for a child: all but the parent's connections."""
-        return {**vars(self), "_worker": None, "_stores": None}
+        return {**vars(self), "_worker": None, "_stores": None, "_events": None}
 
     def log(self) -> None:
         """Set up logging as the environment says."""
@@ -162,10 +167,19 @@ class Process:
         if self.site and failure.code == "infra":  # after its kind, an error may name a path
             sent = failure.model_copy(update={"message": failure.message.partition(":")[0]})
         try:
-            self._connect()[0].append(failure.run, "failure", to_loop(sent))
+            stream = self._connect()[0]
+            writer = Gate(read_site_file(self.data), stream) if self.data else stream
+            writer.append(failure.run, "failure", to_loop(sent))
             log.warning("task lost", run=failure.run, task_id=failure.task_id, error=failure.message)
-        except StoreError as e:
+        except (StoreError, ConfigError) as e:
             log.error("task lost, and not reported", run=failure.run, task_id=failure.task_id, error=str(e))
+
+    def send_event(self, type: str, **fields: Any) -> None:
+        """Pass one of Celery's events on to the coordinator, which shows it to monitors."""
+        if self._events is None:
+            device = f"GPU x{len(set(self.gpus))}" if self.gpus else "CPU"
+            self._events = EventWriter(read().state_url, self.site or "", self.node, device)
+        self._events.send(type, **fields)
 
     def _connect(self) -> tuple[StreamWriter, StateStore]:
         if self._stores is None:
@@ -239,6 +253,7 @@ def main(
         from quorate.workers.execution.site import check_site, claimed, site_secret  # noqa: PLC0415
 
         checked = check_site(data, site, settings.cache)
+        Ledger(checked.private).check()
         claim = claimed(state, site, checked.data, site_secret(checked.private))
     node = node or default_node(site)
     process = Process(node, site, data.absolute() if data else None)
@@ -251,6 +266,8 @@ def main(
 
     app = make_app(settings.bus_url, process)
     check_broker(app)  # Celery itself would retry forever
+    if process.is_confined:
+        process.send_event("worker-online")  # the relay takes a claim without events for that of an older worker
     with claim:
         return run_worker(app, name=process.node, queue=queue(site), processes=concurrency or max(1, len(gpus)))
 

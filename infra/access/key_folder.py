@@ -1,7 +1,8 @@
 """Changes the folder QUORATE_KEYS: makes, rotates and retires keys, adds and removes sites.
 
-It holds the keyring, `pool/key` for the workers of the pool, and `sites/<name>.env` for each site. The keyring is
-written first, so that no worker has a key that the loop does not know.
+It holds the keyring, `pool/key` for the workers of the pool, and for each site `sites/<name>.env`, or
+`sites/<name>.invitation` until the site has joined. The keyring is written first,
+so that no worker has a key that the loop does not know.
 """
 
 import contextlib
@@ -10,12 +11,23 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from urllib.parse import urlsplit
 
-from quorate.infra.access.keyring import FILE, MAX_GENERATIONS, Generation, Keyring, Member, StreamKey, read_keyring
+from quorate.infra.access.keyring import (
+    FILE,
+    MAX_GENERATIONS,
+    Generation,
+    Keyring,
+    Member,
+    Role,
+    StreamKey,
+    read_keyring,
+)
 from quorate.infra.access.permissions import user_name
 from quorate.infra.access.signatures import POOL, WorkerKey, describe, new_private_key, public_key
 from quorate.infra.file_locks import locked
 from quorate.infra.files import write_whole
 from quorate.infra.site_access import write_environment
+from quorate.infra.sites.address import PublicAddress, public_address
+from quorate.infra.sites.invitation import Invitation, join_command
 from quorate.schemas.base import digest
 from quorate.schemas.errors import ConfigError
 
@@ -31,7 +43,13 @@ class KeyFolder:
 
     def file_of(self, member: str) -> Path:
         """The file that the workers of a member need."""
+        if self.invitation_of(member).exists():
+            return self.invitation_of(member)
         return self.path / "pool/key" if member == POOL else self.path / "sites" / f"{member}.env"
+
+    def invitation_of(self, site: str) -> Path:
+        """Where the open invitation of a site is."""
+        return self.path / "sites" / f"{site}.invitation"
 
     def sites(self) -> dict[str, Member]:
         """The sites, sorted by name."""
@@ -55,6 +73,31 @@ class KeyFolder:
                 _check_distinct(site, other)
             self._issue(keyring, {site: Member(bus=_with_user(bus, site), state=_with_user(state, site))})
 
+    def invite(self, site: str, role: Role, bus: str, state: str) -> None:
+        """Write an invitation for a new or known site, in place of an open one. bus, state: the operator's URLs."""
+        with self._locked():
+            keyring, public = read_keyring(self.path), self._public_address()
+            for other in keyring.members.keys() - {site}:
+                _check_distinct(site, other)
+            known = keyring.members.get(site, Member(invited_as=role))
+            if (known.invited_as or "site") != role:
+                raise ConfigError(f"{site} has another role already", hint="choose another name")
+            _check_room({site: _without_invitations(known)})
+            bus, state = (_with_user(public.redis_url(url), site) for url in (bus, state))
+            self._issue(keyring, {site: known.model_copy(update={"bus": bus, "state": state, "invited_as": role})})
+
+    def accept(self, site: str, invitation: Generation, answer_key: str, password_sha256: str) -> None:
+        """Replace the keys of an open invitation by those that the site has made."""
+        own = Generation(task_key=invitation.task_key, answer_key=answer_key, password_sha256=password_sha256)
+        with self._locked():
+            keyring = read_keyring(self.path)
+            member = keyring.members.get(site, Member())
+            if invitation in member.generations:
+                replaced = tuple(own if keys == invitation else keys for keys in member.generations)
+                members = keyring.members | {site: member.model_copy(update={"generations": replaced})}
+                self._save(keyring.model_copy(update={"members": members}))
+                self.invitation_of(site).unlink(missing_ok=True)
+
     def remove(self, site: str) -> None:
         """Delete the keys and the file of a site."""
         with self._locked():
@@ -62,6 +105,7 @@ class KeyFolder:
             removed = _chosen(keyring, [site])
             members = {name: member for name, member in keyring.members.items() if name not in removed}
             self._save(keyring.model_copy(update={"members": members}))
+            self.invitation_of(site).unlink(missing_ok=True)
             self.file_of(site).unlink(missing_ok=True)
 
     def rotate(self, sites: Sequence[str] = ()) -> list[str]:
@@ -69,9 +113,7 @@ class KeyFolder:
         with self._locked():
             keyring = read_keyring(self.path)
             chosen = _chosen(keyring, sites)
-            if full := [name for name, member in chosen.items() if len(member.generations) >= MAX_GENERATIONS]:
-                hint = "run `quorate keys retire` first"
-                raise ConfigError(f"{describe(full[0])} already has {MAX_GENERATIONS} valid keys", hint=hint)
+            _check_room({name: _without_invitations(member) for name, member in chosen.items()})
             if not sites:
                 keyring = keyring.model_copy(update={"stream_keys": (*keyring.stream_keys, _new_stream_key())})
             self._issue(keyring, chosen)
@@ -98,15 +140,31 @@ class KeyFolder:
     def _issue(self, keyring: Keyring, members: dict[str, Member]) -> None:
         """Give each of these members a new generation of keys, and write its file."""
         issued = {name: _next_generation(name, member) for name, member in members.items()}
+        public = self._public_address() if any(member.invited_as for member in members.values()) else None
         for name in issued:
             self.file_of(name).parent.mkdir(mode=0o700, exist_ok=True)
         renewed = {name: member for name, (member, _) in issued.items()}
         self._save(keyring.model_copy(update={"members": keyring.members | renewed}))
-        for name, (_, env) in issued.items():
+        for name, (member, env) in issued.items():
             if name == POOL:
                 write_whole(self.file_of(name), f"{env['QUORATE_WORKER_KEY']}\n".encode())
+            elif public and member.invited_as:
+                self._write_invitation(name, member.invited_as, public, env)
             else:
                 write_environment(self.file_of(name), env)
+
+    def _write_invitation(self, site: str, role: Role, public: PublicAddress, env: dict[str, str]) -> None:
+        invitation = Invitation(
+            invitation=1, site=site, role=role, bus=env["QUORATE_BUS"], state=env["QUORATE_STATE"], s3=public.s3_url,
+            ca=public.ca, password=env["QUORATE_REDIS_PASSWORD"], key=env["QUORATE_WORKER_KEY"],
+        )  # fmt: skip
+        invitation.save(self.invitation_of(site), f"Keep this file secret. It works once: {join_command(site, role)}")
+
+    def _public_address(self) -> PublicAddress:
+        if (public := public_address(self.path)) is None:
+            hint = "start `quorate up --public HOST:PORT`, or use `quorate site add` for SSH or your own TLS"
+            raise ConfigError("an invitation needs a public address, and this coordinator has none", hint=hint)
+        return public
 
     def _save(self, keyring: Keyring) -> None:
         write_whole(self.path / FILE, keyring.model_dump_json(indent=2).encode())
@@ -122,10 +180,24 @@ class KeyFolder:
 def _next_generation(name: str, member: Member) -> tuple[Member, dict[str, str]]:
     """The member with one more generation, and the settings of its workers."""
     task_key, answer_key, password = new_private_key(), new_private_key(), secrets.token_hex(24)
-    new = Generation(task_key=task_key, answer_key=public_key(answer_key), password_sha256=digest(password.encode()))
+    new = Generation(
+        task_key=task_key, answer_key=public_key(answer_key), password_sha256=digest(password.encode()),
+        is_invitation=member.invited_as is not None,
+    )  # fmt: skip
     env = {"QUORATE_BUS": member.bus, "QUORATE_STATE": member.state, "QUORATE_REDIS_PASSWORD": password}
     env["QUORATE_WORKER_KEY"] = WorkerKey(name, answer_key, public_key(task_key)).text()
-    return member.model_copy(update={"generations": (*member.generations, new)}), env
+    return member.model_copy(update={"generations": (*_without_invitations(member).generations, new)}), env
+
+
+def _without_invitations(member: Member) -> Member:
+    own = tuple(keys for keys in member.generations if not keys.is_invitation)
+    return member.model_copy(update={"generations": own})
+
+
+def _check_room(members: dict[str, Member]) -> None:
+    if full := [name for name, member in members.items() if len(member.generations) >= MAX_GENERATIONS]:
+        hint = "run `quorate keys retire` first"
+        raise ConfigError(f"{describe(full[0])} already has {MAX_GENERATIONS} valid keys", hint=hint)
 
 
 def _new_stream_key() -> StreamKey:

@@ -6,6 +6,7 @@ with all, and answers with any of them count, until the old ones are retired.
 
 import hmac
 import json
+import operator
 from pathlib import Path
 from typing import Annotated, Literal
 
@@ -20,23 +21,32 @@ from quorate.schemas.errors import SettingsError
 FILE = "keyring.json"
 MAX_BYTES = 16 * 2**20
 MAX_GENERATIONS = 4
+Role = Literal["site", "key-holder"]
 Key = Annotated[str, StringConstraints(pattern=r"^[0-9a-f]{64}$")]
 
 
 class Generation(Frozen):
-    """task_key: private, signs tasks. answer_key: public, checks answers. password_sha256: of a site's Redis user."""
+    """task_key: private, signs tasks. answer_key: public, checks answers. password_sha256: of a site's Redis user.
+
+    is_invitation: the site has yet to replace answer key and password by its own.
+    """
 
     task_key: Key = Field(repr=False)
     answer_key: Key
     password_sha256: Sha256
+    is_invitation: bool = Field(default=False, exclude_if=operator.not_)
 
 
 class Member(Frozen):
-    """A site or the pool. generations: the oldest first. bus, state: the URLs in the settings of a site."""
+    """A site or the pool. generations: the oldest first. bus, state: the URLs in the settings of a site.
+
+    invited_as: the role in its invitations; null if it gets its keys in a file for the shell.
+    """
 
     generations: tuple[Generation, ...] = Field(default=(), max_length=MAX_GENERATIONS)
     bus: str = ""
     state: str = ""
+    invited_as: Role | None = Field(default=None, exclude_if=operator.not_)
 
 
 class StreamKey(Frozen):
@@ -64,8 +74,12 @@ class Keyring(Frozen):
 
     def accepts_answer(self, member: str, run: str, author: str, body: str, signature: str) -> bool:
         """Whether this member has signed the answer."""
+        return self.signer(member, run, author, body, signature) is not None
+
+    def signer(self, member: str, run: str, author: str, body: str, signature: str) -> Generation | None:
+        """The keys with which this member has signed the answer, or None."""
         message = answer_message(member, run, author, body)
-        return any(is_valid(keys.answer_key, signature, message) for keys in self._generations(member))
+        return next((keys for keys in self._generations(member) if is_valid(keys.answer_key, signature, message)), None)
 
     def accepts_entry(self, mac: str, written_ms: int, *parts: str) -> bool:
         """Whether a loop has written this entry of a stream."""

@@ -1,5 +1,6 @@
 """Starts Celery Flower on loopback, read-only and with a password."""
 
+import contextlib
 import errno
 import os
 import re
@@ -7,6 +8,8 @@ import secrets
 import sys
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
+
+import urllib3
 
 from quorate.infra.local.child_process import Child, start, wait_for
 from quorate.infra.local.local_servers import answers
@@ -50,6 +53,12 @@ class Flower:
                 raise
             self.child.process = self._start(0).process
             wait_for(ready, self.child, within_s)
+
+    def refresh(self) -> None:
+        """Let it inspect the workers again, if it answers."""
+        login = urllib3.make_headers(basic_auth=f"{USER}:{self.password}")
+        with contextlib.suppress(urllib3.exceptions.HTTPError):
+            urllib3.request("GET", f"{self.url}/workers?json=1&refresh=1", headers=login, timeout=2.0, retries=False)
 
     def _start(self, port: int) -> Child:
         (self.folder / "flower.log").unlink(missing_ok=True)  # an old address must not count

@@ -179,6 +179,15 @@ def answers(url: str) -> bool:
         return False
 
 
+def listens(host: str, port: int) -> bool:
+    """Whether a server of this machine accepts connections at the address to which it is bound."""
+    try:
+        socket.create_connection(({"0.0.0.0": "127.0.0.1", "::": "::1"}.get(host, host), port), 1.0).close()
+    except OSError:
+        return False
+    return True
+
+
 def _understood(program: Path, *options: str) -> list[str]:
     """Those options of `weed mini` that this version has: it ends at once if it is given another."""
     shown = subprocess.run([program, "mini", "-h"], capture_output=True, encoding="utf-8", check=False)

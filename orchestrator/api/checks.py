@@ -28,6 +28,7 @@ from quorate.workers.data.images import UNREADABLE_HINT, Images
 from quorate.workers.data.owners import Owner, Owners, owners_of, read_images
 from quorate.workers.data.run_split import Splitter
 from quorate.workers.execution.site import shared_domains
+from quorate.workers.governance import refusals
 from quorate.workers.models._base import Backbone
 from quorate.workers.pixels import image_files
 
@@ -58,7 +59,7 @@ def check_experiment(plan: Plan, environment: Settings, findings: Findings) -> N
             for name in sorted(plan.method.named - {*owners.clients, *owners.held_out}):
                 message = f"the method's parameters name the client {name}, which nobody has"
                 findings.problems.append(ConfigError(message, hint="use a name of the list above"))
-    findings.warnings += [*plan.warnings, *privacy_warnings(plan)]
+    findings.warnings += [*plan.warnings, *privacy_warnings(plan), *preflight.floor_warnings(plan)]
     is_loaded = _check_backbone(plan, classes, environment, findings)
     with findings.step("looking at the shapes of the images"):
         _check_shapes(paths, plan.backbone if is_loaded else None, findings)
@@ -74,6 +75,11 @@ def check_site(site: SiteData, environment: Settings, findings: Findings) -> Non
         findings.warnings += name_warnings(owners.classes)
         _check_shapes(images.paths, None, findings)
         findings.facts += _what_leaves(site, owners)
+        findings.facts += (f"policy: {line}" for line in site.policy.lines())
+        everyone, is_masked = (owners.clients | owners.held_out).values(), bool(site.policy.masks or site.key_holder)
+        findings.warnings += (
+            refusal.message for refusal in refusals.of_counts(site.policy, everyone, masked=is_masked)
+        )
 
 
 def _what_leaves(site: SiteData, owners: Owners) -> Iterator[str]:

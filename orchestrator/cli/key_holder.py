@@ -1,6 +1,9 @@
 """`quorate key-holder`: the second party of secure aggregation."""
 
 import contextlib
+import os
+import stat
+import sys
 from pathlib import Path
 
 import click
@@ -13,8 +16,9 @@ from quorate.orchestrator.privacy.key_holder_server import KeyHolderServer
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.privacy import Enrolment
 
+DEFAULT_FOLDER = Path(".quorate/key-holder")
 FOLDER = click.option(
-    "--folder", type=click.Path(file_okay=False, path_type=Path), default=".quorate/key-holder", show_default=True,
+    "--folder", type=click.Path(file_okay=False, path_type=Path), default=DEFAULT_FOLDER, show_default=True,
     help="Holds the key. The orchestrator's operator must not be able to read it.",
 )  # fmt: skip
 
@@ -50,4 +54,12 @@ def enrol(clients: tuple[str, ...], folder: Path) -> None:
     holder = KeyHolder(folder)
     enrolment = Enrolment(public_key=holder.public_key(), tokens=holder.enrol(clients))
     lines = yaml.safe_dump({"key_holder": enrolment.model_dump()}, sort_keys=False)
+    _protect_output()
     click.echo(lines.replace("\n", "  # delete any earlier key_holder in this file\n", 1), nl=False)
+
+
+def _protect_output() -> None:
+    """If the output goes into a file, let only its owner read it."""
+    with contextlib.suppress(OSError, AttributeError):  # no descriptor, somebody else's file, or Windows
+        if stat.S_ISREG(os.fstat(sys.stdout.fileno()).st_mode):
+            os.fchmod(sys.stdout.fileno(), 0o600)

@@ -7,11 +7,13 @@ import click
 from quorate.infra.access.key_folder import KeyFolder
 from quorate.infra.access.redis_users import RedisUsers
 from quorate.infra.access.signatures import POOL, describe
-from quorate.infra.settings import read
+from quorate.infra.settings import PREFIX, Settings, read
+from quorate.infra.site_access import read_environment
 from quorate.orchestrator.cli.options import SiteName
 from quorate.orchestrator.storage.outages import warn_once
 from quorate.schemas.errors import SettingsError
 
+UP_FOLDER = Path(".quorate/up")
 SITES = click.argument("sites", nargs=-1, type=SiteName())
 
 
@@ -55,16 +57,30 @@ def retire(sites: tuple[str, ...]) -> None:
     click.echo(f"retired the old keys of {', '.join(map(describe, members))}" if members else "there are no old keys")
 
 
+def keyed_settings() -> Settings | None:
+    """The settings if they name keys; otherwise those of a `quorate up` with keys in this folder; otherwise None."""
+    settings = read()
+    if not settings.keys and (UP_FOLDER / "env").exists():
+        env = read_environment(UP_FOLDER / "env")
+        settings = Settings(**{name.removeprefix(PREFIX).lower(): value for name, value in env.items()})  # type: ignore[arg-type]
+    return settings if settings.keys else None
+
+
+def operator_settings() -> Settings:
+    """The same. Raises SettingsError if there are none."""
+    if (settings := keyed_settings()) is None:
+        hint = "set it to the folder for the keys, or run this in the folder of a running `quorate up --signed`"
+        raise SettingsError("QUORATE_KEYS is not set", hint=hint)
+    return settings
+
+
 def key_folder() -> KeyFolder:
     """The folder that the settings name. Raises SettingsError."""
-    if not (path := read().keys):
-        hint = "set it to the folder for the keys, or start `quorate up --signed` and load its env"
-        raise SettingsError("QUORATE_KEYS is not set", hint=hint)
-    return KeyFolder(Path(path))
+    return KeyFolder(Path(operator_settings().keys))
 
 
 def folder_and_users() -> tuple[KeyFolder, RedisUsers]:
     """Both, once the keys are readable and Redis has answered, so that a command does not stop halfway."""
     folder = key_folder()
     folder.sites()
-    return folder, RedisUsers(read(), warn_once)
+    return folder, RedisUsers(operator_settings(), warn_once)

@@ -1,14 +1,20 @@
-"""`quorate site`: adds and removes sites, each with its keys and its Redis user."""
+"""`quorate site`: invites, adds, lists and removes sites, each with its keys and its Redis user."""
 
-from urllib.parse import parse_qs, urlsplit
+import json
+import time
+from dataclasses import asdict
 
 import click
 
+from quorate.infra.access.keyring import Role
 from quorate.infra.access.permissions import acl_line, user_name
-from quorate.infra.settings import read, redis_url
-from quorate.orchestrator.cli.keys import folder_and_users, key_folder
-from quorate.orchestrator.cli.options import SiteName
-from quorate.orchestrator.formatting import counted
+from quorate.infra.settings import redis_url
+from quorate.infra.sites.address import database, public_address
+from quorate.infra.sites.invitation import join_command
+from quorate.infra.sites.status import SiteStatus, site_statuses
+from quorate.orchestrator.cli.keys import folder_and_users, key_folder, operator_settings
+from quorate.orchestrator.cli.options import JSON, SiteName
+from quorate.orchestrator.formatting import ago, stdout, table
 from quorate.schemas.errors import ConfigError, StoreError
 
 NAME = click.argument("name", type=SiteName())
@@ -16,21 +22,40 @@ NAME = click.argument("name", type=SiteName())
 
 @click.group()
 def site() -> None:
-    """Add and remove sites. Each has its own keys and its own Redis user."""
+    """Invite, list and remove sites. Each has its own keys and its own Redis user."""
+
+
+@site.command()
+@NAME
+@click.option("--key-holder", is_flag=True, help="Invite the key holder, for QUORATE_KEY_HOLDER=site:NAME.")
+def invite(name: str, key_holder: bool) -> None:
+    """Write the one file with which a site joins. It replaces an invitation that the site has not used."""
+    settings = operator_settings()
+    folder, users = folder_and_users()
+    known = folder.sites().get(name)
+    role: Role = "key-holder" if key_holder else (known and known.invited_as) or "site"
+    folder.invite(name, role, settings.bus, settings.state)
+    users.update(folder.sites())
+    click.echo(f"wrote {folder.invitation_of(name)}\nGive it to the owner of {name} and to nobody else. They run:")
+    click.echo(f"  {join_command(name, role)}")
 
 
 @site.command()
 @NAME
 @click.option("--redis", metavar="URL", help="Redis as the site sees it, if that differs: rediss://HOST:PORT.")
 def add(name: str, redis: str | None) -> None:
-    """Make the keys and the Redis user of a site, and write the file that its worker needs."""
-    settings = read()
+    """Write a site's settings as a file for the shell: for SSH, your own TLS, or workers before 0.6."""
+    settings = operator_settings()
     bus, state = (_at(redis, url) if redis else url for url in (settings.bus, settings.state))
     folder, users = folder_and_users()
+    if (public := public_address(folder.path)) and not redis:
+        bus, state = public.redis_url(bus), public.redis_url(state)
     folder.add(name, bus, state)
     users.update(folder.sites())
     click.echo(f"wrote {folder.file_of(name)}\nGive it to the owner of {name} and to nobody else. On their machine:")
     click.echo(f"  . ./{name}.env && quorate worker --site {name} --data site.yaml")
+    if public and public.ca and not redis:
+        click.echo(f"They also need {folder.path / 'gateway/ca.pem'} in QUORATE_CA_FILE (before 0.6: SSL_CERT_FILE).")
 
 
 @site.command()
@@ -47,10 +72,23 @@ def remove(name: str) -> None:
 
 
 @site.command("list")
-def list_sites() -> None:
-    """List the sites, and how many valid keys each has."""
-    lines = [f"{name}: {counted(len(member.generations), 'key')}" for name, member in key_folder().sites().items()]
-    click.echo("\n".join(lines) or "no sites: `quorate site add NAME` adds one")
+@JSON
+def list_sites(as_json: bool = False) -> None:
+    """List the sites: whether they are online, their version and device, and the tasks that wait for them."""
+    statuses = site_statuses(operator_settings(), key_folder().sites())
+    if as_json:
+        click.echo(json.dumps([asdict(status) for status in statuses], indent=2))
+    elif statuses:
+        head = ("site", "state", "last seen", "version", "device", "waiting tasks", "keys")
+        stdout().print(table(head, map(_row, statuses), left=5))
+    else:
+        click.echo("no sites: `quorate site invite NAME` or `quorate site add NAME` adds one")
+
+
+def _row(status: SiteStatus) -> list[str]:
+    seen = ago(None if status.silent_s is None else time.time() - status.silent_s)
+    waiting = "-" if status.waiting is None else str(status.waiting)
+    return [status.name, status.state, seen, status.version or "-", status.device or "-", waiting, str(status.keys)]
 
 
 @site.command()
@@ -62,11 +100,9 @@ def acl() -> None:
 
 def _at(address: str, url: str) -> str:
     """The database of a URL at another address. Raises ConfigError."""
-    own = urlsplit(url)
-    database = parse_qs(own.query).get("db", ["" if own.scheme == "unix" else own.path.strip("/")])[0]
     try:
         if address.startswith("redis") and not {"@", "?"} & set(address):
-            return redis_url(f"{address.rstrip('/')}/{database if database.isdigit() else 0}")
+            return redis_url(f"{address.rstrip('/')}/{database(url)}")
     except ValueError:
         pass
     raise ConfigError("--redis looks like redis://HOST:PORT or rediss://HOST:PORT, without a user or a database")

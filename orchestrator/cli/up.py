@@ -1,7 +1,8 @@
 """`quorate up`: the whole stack on this machine without Docker.
 
-Starts Valkey, an S3 server, a key holder, workers and the Celery monitor, prints what to type next, and stops what it
-started. It loads torch once for all workers, while the servers start.
+Starts Valkey, an S3 server, a key holder, workers, the Celery monitor and the service that owns submitted runs; for
+sites also the relay and the gateway. It prints what to type next, and stops what it started. It loads torch once for
+all workers, while the servers start.
 """
 
 import re
@@ -9,7 +10,7 @@ import shlex
 import signal
 import sys
 import threading
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, field
@@ -20,24 +21,29 @@ from typing import IO
 
 import click
 from rich.console import Console
+from rich.markup import escape
 from rich.table import Table
 
 from quorate.infra.access.key_folder import KeyFolder
+from quorate.infra.access.keyring import FILE as KEYRING
 from quorate.infra.access.permissions import acl_line
 from quorate.infra.access.signatures import POOL
 from quorate.infra.file_locks import locked
 from quorate.infra.local.child_process import Child, start, wait_for
 from quorate.infra.local.forked_process import FORKS, fork
 from quorate.infra.local.local_flower import USER, Flower
-from quorate.infra.local.local_servers import S3, Redis, refuse_windows, start_redis, start_s3
+from quorate.infra.local.local_servers import S3, Redis, listens, refuse_windows, start_redis, start_s3
 from quorate.infra.settings import read
-from quorate.infra.site_access import SiteAccess, site_access, write_environment
+from quorate.infra.site_access import SiteAccess, is_public, write_environment
+from quorate.orchestrator.cli.gateway import gateway_options
+from quorate.orchestrator.cli.keys import UP_FOLDER
 from quorate.orchestrator.cli.options import SiteName
+from quorate.orchestrator.cli.up_sites import Federation, key_holder_option
 from quorate.orchestrator.formatting import counted
 from quorate.orchestrator.status_line import Status
 from quorate.schemas.errors import ConfigError
 
-FOLDER = Path(".quorate/up")
+FOLDER = UP_FOLDER
 READY_S = 900.0
 """Seconds until a worker must be ready. It imports torch first, which takes minutes from a slow disk."""
 
@@ -55,6 +61,12 @@ class Stack:
         self.children.append(child)
         self.write_pids()
         return child
+
+    def start_command(self, name: str, *arguments: str, env: Mapping[str, str] | None = None) -> Child:
+        """Start and add a command of Quorate, with an empty log, so that what an earlier one said does not count."""
+        (self.folder / f"{name}.log").unlink(missing_ok=True)
+        command = [sys.executable, "-m", "quorate.orchestrator.cli.app", *arguments]
+        return self.add(start(name, command, self.folder, env=env, fds=[self.lock]))
 
     def write_pids(self) -> None:
         """List the children in the file `pids`."""
@@ -82,50 +94,73 @@ class Stack:
 
 
 @click.command()
-@click.option("--workers", default=2, show_default=True, type=click.IntRange(1, 64))
+@click.option("--workers", type=click.IntRange(0, 64), help="Workers for simulations: 2, or none with --public.")
 @click.option(
     "--site", "sites", type=SiteName(), multiple=True, metavar="NAME", help="Let this site join from its own machine."
 )
 @click.option("--signed", is_flag=True, help="Sign tasks and answers, and let sites be added. --site implies it.")
-def up(workers: int, sites: tuple[str, ...], signed: bool) -> None:
-    """Start Valkey, S3, a key holder, workers and Celery Flower on this machine, until Ctrl-C.
+@gateway_options
+@click.option("--key-holder", metavar="NAME|URL", help="Invite a key holder, or use the one at this address.")
+def up(workers: int | None, sites: tuple[str, ...], signed: bool, **given: str | Path | None) -> None:
+    """Start Valkey, S3, a key holder, workers, Celery Flower and the service for `quorate submit`, until Ctrl-C.
 
-    The exit code is 1 if a server or the last worker ends by itself.
+    With --public, sites join by invitation through one TLS port. The folder keeps that address, the options after it,
+    and all secrets. The exit code is 1 if a server or the last worker ends by itself.
     """
     refuse_windows("the stack")
-    out = Console()
+    out, options = Console(), _remembered(given)
     FOLDER.mkdir(mode=0o700, parents=True, exist_ok=True)
     with _exclusive(FOLDER) as lock, _stop_signal() as stopped, ExitStack() as cleanup:
+        has_keys = sites or signed or options or is_public(FOLDER)
+        if workers == 0 and not has_keys:
+            raise ConfigError("with --workers 0 and no sites, nobody would work", hint="add --public or --site")
+        federation = Federation.prepare(FOLDER, sites, options) if has_keys else None
+        if workers is None:
+            workers = 0 if federation and federation.gateway else 2
         stack = Stack(FOLDER, lock)
         cleanup.callback(stack.stop)
         cleanup.callback(out.print, "stopping")
-        with Status(out, f"starting the servers and {counted(workers, 'worker')}"):
-            access = _let_sites_join(stack, sites) if sites or signed else None
-            redis = _start_redis(stack, access)
-            env = _worker_settings(stack, redis, access)
-            key_holder = _start_key_holder(stack, access.key_holder_port if access else 0)
-            flower = Flower(FOLDER, env, [lock], password=access.flower_password if access else "")
-            stack.add(flower.child)
-            s3 = _start_s3_and_load(stack, access)
-            write_environment(FOLDER / "env", env | _loop_settings(stack, s3, _url_of(key_holder), access))
-            _start_workers(stack, env, workers, stopped)  # workers get no storage credentials
-            flower.wait(READY_S, stopped.is_set)
-            stack.write_pids()  # Flower may have been started again
+        with Status(out, "starting the servers" + f" and {counted(workers, 'worker')}" * bool(workers)):
+            flower, env = _start_all(stack, federation, workers, stopped)
         if not stopped.is_set():
-            _welcome(out, stack, {"S3": s3.url, "Valkey": env["QUORATE_BUS"]}, flower)
-            if access:
-                _explain_sites(out, sites, access)
-        if not _watch(stack, stopped, out):
+            _welcome(out, stack, env, flower)
+            _print(out, *_next_steps(federation, sites))
+        if not _watch(stack, stopped, out, flower):
             sys.exit(1)
 
 
-def _let_sites_join(stack: Stack, sites: Sequence[str]) -> SiteAccess:
-    """Make the keys that are missing, and the file of each new site."""
-    access, keys = site_access(stack.folder), KeyFolder(stack.folder)
-    keys.init()
-    for site in sorted(set(sites) - set(keys.sites())):
-        keys.add(site, access.redis_url, access.redis_url)
-    return access
+def _remembered(given: dict[str, str | Path | None]) -> dict[str, str]:
+    """The options that were given, as `access.json` keeps them."""
+    options = {name: str(v.absolute() if isinstance(v, Path) else v) for name, v in given.items() if v is not None}
+    if "certificate" in options:
+        options.setdefault("key", "")
+    if "key_holder" in options:
+        options["key_holder"] = key_holder_option(options["key_holder"])
+    return options
+
+
+def _start_all(
+    stack: Stack, federation: Federation | None, workers: int, stopped: threading.Event
+) -> tuple[Flower, dict[str, str]]:
+    """Start all parts, and wait until they are ready. Returns Flower and the settings of the orchestrator."""
+    access = federation.access if federation else None
+    env = _worker_settings(stack, _start_redis(stack, access), federation)
+    key_holder = None if access and access.key_holder else _start_key_holder(stack, access)
+    flower = Flower(FOLDER, env, [stack.lock], password=access.flower_password if access else "")
+    stack.add(flower.child)
+    s3 = _start_s3_and_load(stack, access, loads=workers > 0)
+    loop_env = env | _loop_settings(s3, _url_of(key_holder) if key_holder else "", federation)
+    write_environment(FOLDER / "env", loop_env)
+    starting = [(_worker(stack, n + 1, env), "ready") for n in range(workers)]  # they get no storage credentials
+    if federation:
+        starting.append((stack.start_command("relay", "relay", env=loop_env), "relay ready"))
+        _start_gateway(stack, federation, s3)
+    starting.append((stack.start_command("service", "service", env=loop_env), "service ready"))
+    for child, event in starting:
+        wait_for(partial(_has_logged, child, event, stopped), child, READY_S)
+    flower.wait(READY_S, stopped.is_set)
+    stack.write_pids()  # Flower may have been started again
+    return flower, loop_env
 
 
 def _start_redis(stack: Stack, access: SiteAccess | None) -> Redis:
@@ -136,29 +171,39 @@ def _start_redis(stack: Stack, access: SiteAccess | None) -> Redis:
     return redis
 
 
-def _worker_settings(stack: Stack, redis: Redis, access: SiteAccess | None) -> dict[str, str]:
+def _start_gateway(stack: Stack, federation: Federation, s3: S3) -> None:
+    if gateway := federation.gateway:
+        command = gateway.command(federation.access.redis_url, s3.url)
+        child = stack.add(start("gateway", command, stack.folder, fds=[stack.lock]))
+        wait_for(partial(listens, *gateway.bound), child)
+
+
+def _worker_settings(stack: Stack, redis: Redis, federation: Federation | None) -> dict[str, str]:
+    access = federation.access if federation else None
     url = access.redis_url if access else redis.url
     env = {"QUORATE_STATE": url, "QUORATE_BUS": url, "QUORATE_CACHE": str(read().cache.absolute())}
+    if federation and federation.gateway:
+        env["QUORATE_CA_FILE"] = str(federation.gateway.folder.absolute() / "ca.pem")
     key = str(KeyFolder(stack.folder.absolute()).file_of(POOL)) if access else ""
     # Empty values replace those that a shell may have from an earlier stack.
     return env | {"QUORATE_REDIS_PASSWORD": access.password if access else "", "QUORATE_WORKER_KEY_FILE": key}
 
 
-def _loop_settings(stack: Stack, s3: S3, key_holder: str, access: SiteAccess | None) -> dict[str, str]:
+def _loop_settings(s3: S3, own_key_holder: str, federation: Federation | None) -> dict[str, str]:
     return {
         "QUORATE_BLOBS": s3.url,
         "QUORATE_S3_ACCESS_KEY": s3.access_key,
         "QUORATE_S3_SECRET_KEY": s3.secret_key,
-        "QUORATE_KEY_HOLDER": key_holder,
-        "QUORATE_KEYS": str(stack.folder.absolute()) if access else "",
+        "QUORATE_KEY_HOLDER": (federation and federation.access.key_holder) or own_key_holder,
+        "QUORATE_KEYS": "",
+        **(federation.loop_settings() if federation else {}),
     }
 
 
-def _start_key_holder(stack: Stack, port: int) -> Child:
+def _start_key_holder(stack: Stack, access: SiteAccess | None) -> Child:
     """It uses its default folder, so that `quorate key-holder enrol` finds the key."""
-    (stack.folder / "key-holder.log").unlink(missing_ok=True)  # an old address must not count
-    command = [sys.executable, "-m", "quorate.orchestrator.cli.app", "key-holder", "serve", "--port", str(port)]
-    return stack.add(start("key-holder", command, stack.folder, fds=[stack.lock]))
+    port = access.key_holder_port if access else 0
+    return stack.start_command("key-holder", "key-holder", "serve", "--port", str(port))
 
 
 def _url_of(key_holder: Child) -> str:
@@ -171,7 +216,7 @@ def _url_of(key_holder: Child) -> str:
     return printed()[0].decode()
 
 
-def _start_s3_and_load(stack: Stack, access: SiteAccess | None) -> S3:
+def _start_s3_and_load(stack: Stack, access: SiteAccess | None, *, loads: bool) -> S3:
     """Start the S3 and, meanwhile, load here what the workers need."""
 
     def start_storage() -> S3:
@@ -182,26 +227,19 @@ def _start_s3_and_load(stack: Stack, access: SiteAccess | None) -> S3:
 
     with ThreadPoolExecutor(1) as thread:
         storage = thread.submit(start_storage)
-        if FORKS:
+        if FORKS and loads:
             from quorate.workers import celery_worker  # noqa: PLC0415
 
             celery_worker.load()
     return storage.result()
 
 
-def _start_workers(stack: Stack, env: dict[str, str], workers: int, stopped: threading.Event) -> None:
-    started = [stack.add(_worker(stack, n + 1, env)) for n in range(workers)]
-    for child in started:
-        wait_for(partial(_is_ready, child, stopped), child, READY_S)
-
-
 def _worker(stack: Stack, number: int, env: dict[str, str]) -> Child:
     name = f"worker-{number}"
+    if not FORKS:
+        return stack.start_command(name, "worker", "--pool", env=env)
     (stack.folder / f"{name}.log").unlink(missing_ok=True)  # an old `ready` must not count
-    if FORKS:
-        return fork(name, _serve_pool, stack.folder, env=env)
-    command = [sys.executable, "-m", "quorate.orchestrator.cli.app", "worker", "--pool"]
-    return start(name, command, stack.folder, env=env, fds=[stack.lock])
+    return stack.add(fork(name, _serve_pool, stack.folder, env=env))
 
 
 def _serve_pool() -> None:
@@ -210,35 +248,42 @@ def _serve_pool() -> None:
     sys.exit(celery_worker.run(["--pool"]))
 
 
-def _is_ready(child: Child, stopped: threading.Event) -> bool:
-    return stopped.is_set() or b'"event": "ready"' in child.log.read_bytes()
+def _has_logged(child: Child, event: str, stopped: threading.Event) -> bool:
+    return stopped.is_set() or f'"event": "{event}"'.encode() in child.log.read_bytes()
 
 
-def _welcome(out: Console, stack: Stack, urls: dict[str, str], flower: Flower) -> None:
+def _welcome(out: Console, stack: Stack, env: dict[str, str], flower: Flower) -> None:
     table = Table(show_header=False, box=None)
     table.add_row("workers", f"{sum(c.name.startswith('worker') for c in stack.children)}, logs in {stack.folder}")
     table.add_row("Celery Flower", f"{flower.url}   user {USER}, password {flower.password}")
-    for name, url in urls.items():
-        table.add_row(name, url)
+    if public := env.get("QUORATE_S3_PUBLIC"):
+        table.add_row("sites connect to", escape(public.removeprefix("https://")) + " (TLS)")
+    else:
+        table.add_row("S3", env["QUORATE_BLOBS"])
+        table.add_row("Valkey", env["QUORATE_BUS"])
     out.print(table)
-    command = f". {shlex.quote(str(stack.folder / 'env'))} && quorate run experiments/demo.yaml"
-    out.print(f"\nIn another shell:  {command}\nCtrl-C stops all of it.", markup=False, highlight=False, soft_wrap=True)
 
 
-def _explain_sites(out: Console, sites: Sequence[str], access: SiteAccess) -> None:
-    """Print what the owner of a site does on the machine with the images."""
-    site = sites[0] if sites else "NAME"
-    lines = ["\nTasks and answers are signed. `quorate site add NAME` adds a site.",
-             f"The settings of each site are in {FOLDER / 'sites'}/. On the machine of {site}, with its file:",
-             f"  {access.tunnel()}",
-             f"  . ./{site}.env && quorate worker --site {site} --data site.yaml"]  # fmt: skip
+def _next_steps(federation: Federation | None, sites: tuple[str, ...]) -> list[str]:
+    lines = ["", *federation.explain(sites)] if federation else []
+    command = f". {shlex.quote(str(FOLDER / 'env'))} && quorate run experiments/demo.yaml"
+    if federation and federation.gateway:
+        command = "quorate submit EXPERIMENT.yaml"
+    return [*lines, "", f"In another shell:  {command}", "Ctrl-C stops all of it."]
+
+
+def _print(out: Console, *lines: str) -> None:
     out.print("\n".join(lines), markup=False, highlight=False, soft_wrap=True)
 
 
-def _watch(stack: Stack, stopped: threading.Event, out: Console) -> bool:
+def _watch(stack: Stack, stopped: threading.Event, out: Console, flower: Flower) -> bool:
     """Print which children end; False as soon as the others cannot work without them, True after a signal."""
     printed: set[str] = set()
+    keyring, shown_ns = stack.folder / KEYRING, 0
     while not stopped.wait(0.5):
+        if keyring.exists() and (changed_ns := keyring.stat().st_mtime_ns) != shown_ns:
+            shown_ns = changed_ns
+            flower.refresh()  # it lists only the queues of its last inspection
         ended = stack.ended()
         for name in sorted(set(ended) - printed):
             out.print(ended[name], style="red", markup=False)

@@ -5,7 +5,7 @@ from http import HTTPStatus
 import urllib3
 
 from quorate.infra import tls
-from quorate.infra.settings import folder
+from quorate.infra.settings import folder, read
 from quorate.orchestrator.privacy.key_holder import KeyHolder
 from quorate.schemas.base import canonical
 from quorate.schemas.errors import MaskRefused, SettingsError, StoreUnavailable
@@ -35,6 +35,16 @@ class RemoteKeyHolder:
 
     def _call(self, path: str, body: bytes | None, *, size: int) -> bytes:
         """The answer, which must have `size` bytes."""
+        status, data = self._request(path, body)
+        if status == HTTPStatus.UNPROCESSABLE_ENTITY:
+            raise MaskRefused(data[:300].decode(errors="replace"))
+        if status >= HTTPStatus.INTERNAL_SERVER_ERROR:
+            raise StoreUnavailable(f"the key holder at {self.url} answers with status {status}")
+        if status != HTTPStatus.OK or len(data) != size:
+            raise SettingsError(f"{self.url} is not a key holder (status {status})", hint=HINT)
+        return data
+
+    def _request(self, path: str, body: bytes | None) -> tuple[int, bytes]:
         try:
             with urllib3.PoolManager(timeout=TIMEOUT, retries=False) as http:
                 answer = http.request("POST" if body else "GET", f"{self.url}/{path}", body=body)
@@ -42,17 +52,33 @@ class RemoteKeyHolder:
             if reason := tls.certificate_error(e):
                 raise SettingsError(f"the key holder at {self.url}: {reason}", hint=tls.HINT) from None
             raise StoreUnavailable(f"the key holder at {self.url} does not answer", hint=HINT) from None
-        if answer.status == HTTPStatus.UNPROCESSABLE_ENTITY:
-            raise MaskRefused(answer.data[:300].decode(errors="replace"))
-        if answer.status >= HTTPStatus.INTERNAL_SERVER_ERROR:
-            raise StoreUnavailable(f"the key holder at {self.url} answers with status {answer.status}")
-        if answer.status != HTTPStatus.OK or len(answer.data) != size:
-            raise SettingsError(f"{self.url} is not a key holder (status {answer.status})", hint=HINT)
-        return answer.data
+        return answer.status, answer.data
+
+
+class InvitedKeyHolder(RemoteKeyHolder):
+    """A key holder that has joined like a site, and is reached through Redis. url: `site:NAME`."""
+
+    def __init__(self, url: str) -> None:
+        from quorate.infra.sites import calls  # noqa: PLC0415  it imports the Redis client
+
+        super().__init__(url)
+        self._caller, self._max_bytes = calls.Caller(read(), url.removeprefix("site:")), calls.MAX_BYTES
+
+    def check(self, request: MaskRequest) -> None:
+        """As KeyHolder. Raises SettingsError at the first update if the sum would be too long."""
+        if 4 * request.terms.length > self._max_bytes:
+            message = f"an invited key holder takes updates of at most {self._max_bytes >> 20} MiB"
+            raise SettingsError(message, hint="train a smaller adapter, or use `quorate key-holder serve`")
+        super().check(request)
+
+    def _request(self, path: str, body: bytes | None) -> tuple[int, bytes]:
+        return self._caller.call(path, body or b"")
 
 
 def connect(url: str) -> KeyHolder | RemoteKeyHolder:
     """The key holder at a URL. A `file:` URL plays it in this process, for simulations. Raises SettingsError."""
     if not url:
         raise SettingsError("secure_aggregation needs a key holder", hint=HINT)
+    if url.startswith("site:"):
+        return InvitedKeyHolder(url)
     return KeyHolder(folder(url)) if url.startswith("file:") else RemoteKeyHolder(url)

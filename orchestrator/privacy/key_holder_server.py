@@ -15,6 +15,32 @@ MAX_REQUEST_BYTES = 4 * 1024 * 1024
 log = structlog.get_logger()
 
 
+def answer(holder: KeyHolder, path: str, body: bytes) -> tuple[HTTPStatus, bytes]:
+    """The status and the body of the answer to a request."""
+    try:
+        return HTTPStatus.OK, _execute(holder, path, body)
+    except ValidationError:
+        return HTTPStatus.BAD_REQUEST, b""
+    except MaskRefused as e:
+        log.warning("request refused", reason=e.message)
+        return HTTPStatus.UNPROCESSABLE_ENTITY, e.message.encode()
+    except StoreError as e:
+        log.error("request failed", error=e.message)
+        return HTTPStatus.SERVICE_UNAVAILABLE, b""
+
+
+def _execute(holder: KeyHolder, path: str, body: bytes) -> bytes:
+    if path == "public-key":
+        return holder.public_key().encode()
+    request = MaskRequest.model_validate_json(body)
+    if path == "check":
+        holder.check(request)
+        return b""
+    total = holder.sum_masks(request)
+    log.info("masks summed", run=request.terms.run, clients=[sealed.client for sealed in request.seeds])
+    return total
+
+
 class KeyHolderServer(ThreadingHTTPServer):
     """Serves one key holder. Port 0 takes a free one. Raises SettingsError."""
 
@@ -35,7 +61,7 @@ class _Handler(BaseHTTPRequestHandler):
     def do_GET(self) -> None:
         if self.path != "/public-key":
             return self._answer(HTTPStatus.NOT_FOUND)
-        return self._answer(HTTPStatus.OK, self.server.holder.public_key().encode())
+        return self._answer(*answer(self.server.holder, "public-key", b""))
 
     def do_POST(self) -> None:
         length = self.headers.get("Content-Length", "")
@@ -43,25 +69,7 @@ class _Handler(BaseHTTPRequestHandler):
             return self._answer(HTTPStatus.NOT_FOUND)
         if not length.isdecimal() or int(length[:20]) > MAX_REQUEST_BYTES:
             return self._answer(HTTPStatus.REQUEST_ENTITY_TOO_LARGE)
-        try:
-            return self._answer(HTTPStatus.OK, self._execute(self.rfile.read(int(length[:20]))))
-        except ValidationError:
-            return self._answer(HTTPStatus.BAD_REQUEST)
-        except MaskRefused as e:
-            log.warning("request refused", reason=e.message)
-            return self._answer(HTTPStatus.UNPROCESSABLE_ENTITY, e.message.encode())
-        except StoreError as e:
-            log.error("request failed", error=e.message)
-            return self._answer(HTTPStatus.SERVICE_UNAVAILABLE)
-
-    def _execute(self, body: bytes) -> bytes:
-        request = MaskRequest.model_validate_json(body)
-        if self.path == "/check":
-            self.server.holder.check(request)
-            return b""
-        total = self.server.holder.sum_masks(request)
-        log.info("masks summed", run=request.terms.run, clients=[sealed.client for sealed in request.seeds])
-        return total
+        return self._answer(*answer(self.server.holder, self.path[1:], self.rfile.read(int(length[:20]))))
 
     def _answer(self, status: HTTPStatus, body: bytes = b"") -> None:
         self.send_response(status)

@@ -19,6 +19,8 @@ from typing import Any
 
 import pytest
 
+from tests.support.site_images import write_site_images
+
 ROOT = Path(__file__).parents[2]
 PROJECT = f"quorate-test-{os.getpid()}"
 PASSWORDS = {
@@ -105,8 +107,8 @@ def finished() -> Iterator[dict[str, float]]:
         print(f"\nimage built in {seconds['build']:.0f} s; from `up` to the end of the run {seconds['up']:.0f} s")
         yield seconds
     finally:
-        run("docker", "compose", "down", "--volumes", "--timeout", "1", timeout_s=180, check=False)
-        run("docker", "volume", "rm", f"{PROJECT}_keys", f"{PROJECT}_pool-key", check=False)
+        run("docker", "compose", "down", "--volumes", "--remove-orphans", "--timeout", "1", timeout_s=180, check=False)
+        run("docker", "volume", "rm", f"{PROJECT}_keys", f"{PROJECT}_pool-key", f"{PROJECT}_submitted", check=False)
 
 
 @pytest.fixture(scope="module")
@@ -240,7 +242,36 @@ def test_the_user_of_a_site_outlasts_a_restart_of_redis(signed: None) -> None:
     assert compose("exec", "-T", "redis", "valkey-cli", "acl", "users").split() == ["default", "quorate.site.clinic"]
 
 
-def test_down_leaves_nothing(signed: None) -> None:
+@pytest.fixture
+def public(signed: None, monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Path:
+    """From here on, commands also have a public coordinator and one site. Returns the folder of the site."""
+    monkeypatch.setenv("COMPOSE_FILE", f"{os.environ['COMPOSE_FILE']}:compose.public.yaml:compose.site.yaml")
+    (tmp_path / "site").mkdir()
+    own = {"SITE": tmp_path / "site", "IMAGES": tmp_path / "images", "SITE_USER": f"{os.getuid()}:{os.getgid()}"}
+    for name, value in (own | {"PUBLIC": "gateway:8443", "PUBLIC_LISTEN": "127.0.0.1:0"}).items():
+        monkeypatch.setenv(name, str(value))
+    return tmp_path / "site"
+
+
+def test_a_site_in_a_container_joins_through_the_gateway_and_gets_a_model(public: Path) -> None:
+    write_site_images(public.parent / "images")
+    compose("up", "--detach", "--no-build", "orchestrator", "relay", timeout_s=300)
+    operator = ("exec", "-T", "orchestrator")
+    compose(*operator, "quorate", "site", "invite", "north")
+    compose("cp", "orchestrator:/keys/sites/north.invitation", str(public / "site.invitation"))
+    compose("up", "--detach", "--no-build", "site")
+    experiment = (
+        "{name: joint, sites: [north], method: fedclip, rounds: {versions: 1, in_flight: 1, quorum: 1, floor: 1}}"
+    )
+    submit = f"echo '{experiment}' >/tmp/joint.yaml && quorate submit /tmp/joint.yaml && quorate watch joint --json"
+    assert '"finished"' in compose(*operator, "sh", "-c", submit, timeout_s=600)
+    assert re.search(r"north +online", compose(*operator, "quorate", "site", "list"))
+    assert "north is online" in compose("exec", "-T", "site", "quorate", "join", "--health")
+    assert "joint" in compose("exec", "-T", "site", "quorate", "ledger")
+    assert not inspected(containers("site"))[0]["HostConfig"]["PortBindings"]
+
+
+def test_down_leaves_nothing(public: Path) -> None:
     assert left_over()
     compose("down", "--volumes", timeout_s=180)
     assert left_over() == []

@@ -14,6 +14,8 @@ from minio.credentials import StaticProvider
 from quorate.infra.celery_app import make_app
 from quorate.infra.local.local_servers import S3, Redis, minio, s3_program, start_redis, start_s3, valkey
 from quorate.infra.settings import Settings
+from quorate.infra.sites.gateway import haproxy
+from quorate.schemas.errors import ConfigError
 
 T = TypeVar("T")
 GUEST = "guest"
@@ -113,3 +115,11 @@ def shown_on(server: Redis) -> Iterator[str]:
     for key in client.scan_iter():
         kind = client.type(key)
         yield f"{key} {read[kind](key) if kind in read else kind}"  # `none`: it has gone meanwhile
+
+
+def needs_haproxy() -> None:
+    """Skip the test without HAProxy; fail in CI."""
+    try:
+        haproxy()
+    except ConfigError:
+        needed(None, "HAProxy")

@@ -214,7 +214,8 @@ def test_old_keys_work_until_they_are_retired_and_a_replay_keeps_what_they_signe
     answer(old_url, old), answer(new_url, new)
     assert connected.ping() and authors(operator.loop) == ["decision", "manifest", "manifest"]
     assert all(key.accepts("x", operator.loop.keys.current().sign_task("clinic", "x")) for key in (old, new))
-    assert operator.type("site list") == "clinic: 2 keys\nclinic2: 2 keys\n"
+    listed = json.loads(operator.type("site list --json"))
+    assert [(site["name"], site["keys"]) for site in listed] == [("clinic", 2), ("clinic2", 2)]
     operator.type("keys retire")
     with pytest.raises(redis.ConnectionError):
         connected.ping()

@@ -135,7 +135,7 @@ def file(tmp_path: Path) -> Path:
 def test_a_run_for_which_nobody_works_ends_as_failed_and_says_how_many_wait(
     redis_server: Redis, s3_server: S3, tmp_path: Path
 ) -> None:
-    (tmp_path / "x.yaml").write_text("name: x\nsites: [nobody, no-one]\nmethod: {name: fedclip}\nstart_s: 1\n")
+    (tmp_path / "x.yaml").write_text("{name: x, sites: [nobody, no-one], method: fedclip, start_s: 1, pause_s: 0}")
     env = {**os.environ, "PYTHONPATH": str(ROOT), **environment(redis_server, s3_server, tmp_path / "cache")}
     command = [*CLI, "run", "x.yaml", "--name", f"idle-{time.time_ns()}", "--json"]
     done = subprocess.run(command, env=env, cwd=tmp_path, capture_output=True, text=True, timeout=120, check=False)

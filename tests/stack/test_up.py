@@ -35,7 +35,7 @@ def test_what_it_prints_works_and_ctrl_c_leaves_nothing(tmp_path: Path, monkeypa
         assert urllib3.request("POST", f"{url}/api/worker/shutdown/x", headers=auth, timeout=10).status == 403
         eventually(lambda: waiting(tmp_path) == "0 waiting, 1 worker", "the worker answers within a second")
         pids = read_pids(tmp_path)
-        assert sorted(pids.values()) == ["flower", "key-holder", "s3", "valkey", "worker-1"]
+        assert sorted(pids.values()) == ["flower", "key-holder", "s3", "service", "valkey", "worker-1"]
         for pid in pids:
             assert not set(secrets_of(env)) & set(Path(f"/proc/{pid}/cmdline").read_text().split("\0"))
         second = subprocess.run(UP, cwd=tmp_path, capture_output=True, text=True, timeout=60, check=False)

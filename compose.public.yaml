@@ -1,0 +1,38 @@
+# A coordinator for sites on other machines: TLS on one public port, and a service that owns submitted runs
+# (docs/deploy.md). Set PUBLIC in .env, then:
+# docker compose -f compose.yaml -f compose.signed.yaml -f compose.public.yaml up --detach
+x-sites: &public ${PUBLIC:?is not set. Add PUBLIC=HOST:PORT, as sites see this machine, to .env}
+
+services:
+  gateway:
+    extends: {file: compose.signed.yaml, service: relay}
+    command: [quorate, gateway, --public, *public, --listen, "0.0.0.0:8443"]
+    environment:
+      QUORATE_BLOBS: http://minio:9000/quorate
+    ports: ["${PUBLIC_LISTEN:-443}:8443"]
+    depends_on:
+      minio: {condition: service_healthy, restart: true} # HAProxy looks up addresses only when it starts
+    healthcheck:
+      test: [CMD, python, -c, "import socket; socket.create_connection(('127.0.0.1', 8443), 3)"]
+      interval: 5s
+      timeout: 5s
+      retries: 24
+    stop_signal: SIGINT
+
+  orchestrator:
+    command: [quorate, service]
+    environment:
+      QUORATE_S3_PUBLIC: https://${PUBLIC}
+      QUORATE_METRICS: "" # several runs cannot share one port
+    volumes: ["submitted:/app/.quorate"]
+    depends_on:
+      gateway: {condition: service_healthy}
+    restart: unless-stopped
+
+  # Sites do the work.
+  worker:
+    deploy:
+      replicas: 0
+
+volumes:
+  submitted:

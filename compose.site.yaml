@@ -1,0 +1,37 @@
+# One site in a container (docs/deploy.md). It opens no port. Put the invitation into the folder SITE as
+# site.invitation, then: IMAGES=/path/to/images SITE_USER=$(id -u):$(id -g) docker compose -f compose.site.yaml up --detach
+name: quorate-site
+
+services:
+  site:
+    image: ${QUORATE_IMAGE:-quorate:local}
+    build:
+      context: .
+      dockerfile: infra/deploy/Dockerfile
+      args:
+        TORCH_REQUIREMENTS: ${TORCH_REQUIREMENTS:-requirements/torch.txt}
+    command: [quorate, join, site.invitation, /images]
+    working_dir: /site # site.yaml, the credentials, the ledger and the models
+    user: ${SITE_USER:?is not set. It is UID:GID of the owner of the folder SITE}
+    environment:
+      USER: quorate # torch needs a name for the user
+      HOME: /tmp
+      QUORATE_CACHE: /site/cache
+      HF_HOME: /site/cache/huggingface
+      TORCH_HOME: /site/cache/torch
+      QUORATE_PROXY: ${QUORATE_PROXY:-}
+    volumes:
+      - {type: bind, source: "${SITE:-./site}", target: /site}
+      - {type: bind, source: "${IMAGES:?is not set. It is the folder of the images}", target: /images, read_only: true}
+    read_only: true
+    cap_drop: [ALL]
+    security_opt: ["no-new-privileges:true"]
+    init: true
+    tmpfs: [/tmp]
+    stop_grace_period: 25s
+    healthcheck:
+      test: [CMD, quorate, join, --health]
+      interval: 30s
+      timeout: 20s
+      start_period: 10m # the first start checks every image
+    restart: unless-stopped

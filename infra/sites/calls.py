@@ -1,0 +1,118 @@
+"""Calls from the loop to a party that opens no port: the key holder, if it has joined like a site.
+
+A request goes into the site's queue, and the answer comes through an inbox. Both are signed, and need no other rights
+than those of any site.
+"""
+
+import base64
+import contextlib
+import secrets
+import time
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any, NoReturn
+
+import structlog
+from pydantic import BaseModel, Field, ValidationError
+
+from quorate.infra.access.keyring import LiveKeyring
+from quorate.infra.access.permissions import inbox
+from quorate.infra.access.signatures import WorkerKey
+from quorate.infra.access.worker_stores import Inbox
+from quorate.infra.bus import KEYS, queue
+from quorate.infra.redis_state import connect, key, store_errors
+from quorate.infra.settings import Settings
+from quorate.infra.state import claim_name
+from quorate.infra.stream import START
+from quorate.schemas.errors import SettingsError, StoreError, StoreUnavailable
+
+MAX_BYTES = 64 * 2**20
+"""The longest answer. Redis holds it in memory."""
+PATIENCE_S = 120.0
+
+Answer = tuple[int, bytes]
+"""An HTTP status and a body."""
+
+log = structlog.get_logger()
+
+
+class Request(BaseModel):
+    """inbox: where the answer goes."""
+
+    inbox: str = Field(pattern=r"^@[0-9a-f]{32}$")
+    path: str
+    body: str
+
+
+class Caller:
+    """Calls one site. Its methods raise StoreUnavailable."""
+
+    def __init__(self, settings: Settings, site: str) -> None:
+        """Raises SettingsError, StoreError."""
+        self._site, self._keys = site, LiveKeyring(Path(settings.keys)) if settings.keys else None
+        if self._keys is None or site not in self._keys.current().members:
+            hint = f"set QUORATE_KEYS, and run `quorate site invite {site} --key-holder`"
+            raise SettingsError(f"the key holder {site} has no key", hint=hint)
+        self._bus: Any = connect(settings.bus_url)
+        self._state: Any = connect(settings.state_url)
+
+    def call(self, path: str, body: bytes) -> Answer:
+        """The site's answer. It fails at once if the site is offline."""
+        assert self._keys is not None, "checked by the constructor"
+        request = Request(inbox=f"@{secrets.token_hex(16)}", path=path, body=body.decode())
+        text, requests = request.model_dump_json(), KEYS + queue(self._site)
+        message = f"{self._keys.current().sign_task(self._site, text)}\n{text}"
+        with store_errors("key holder"):
+            self._check_online()
+            self._bus.lpush(requests, message)
+            try:
+                fields = self._wait(inbox(self._site, request.inbox))
+            finally:
+                self._bus.lrem(requests, 0, message)
+                self._state.delete(inbox(self._site, request.inbox))
+        author, answer, signature = (fields.get(name, "") for name in ("author", "body", "signature"))
+        if self._keys.current().accepts_answer(self._site, request.inbox, author, answer, signature):
+            with contextlib.suppress(ValueError):
+                status, _, data = answer.partition(" ")
+                return int(status), base64.b64decode(data)
+        raise StoreUnavailable(f"an answer of the key holder {self._site} is not valid", hint="is its key retired?")
+
+    def _wait(self, stream: str) -> dict[str, str]:
+        until = time.monotonic() + PATIENCE_S
+        while time.monotonic() < until:
+            for entries in dict(self._state.xread({stream: START}, count=1, block=1000) or ()).values():
+                return dict(entries[0][1])
+            self._check_online()
+        raise StoreUnavailable(f"the key holder {self._site} has not answered in {PATIENCE_S:g} s")
+
+    def _check_online(self) -> None:
+        if not self._state.exists(key(claim_name(self._site), "lease")):
+            raise StoreUnavailable(f"the key holder {self._site} is offline", hint="`quorate join` starts it there")
+
+
+def serve_calls(settings: Settings, own: WorkerKey, answer: Callable[[str, bytes], Answer]) -> NoReturn:
+    """Answer signed requests until a signal arrives, and outlast outages. Raises SettingsError, StoreError at first."""
+    requests: Any = connect(settings.bus_url)
+    answers, is_connected = Inbox(settings.state_url, lambda: own), True
+    while True:
+        try:
+            with store_errors("requests"):
+                popped = requests.brpop([KEYS + queue(own.member)], timeout=2)
+            is_connected = True
+            if request := popped and _signed_request(popped[1], own):
+                status, body = answer(request.path, request.body.encode())
+                answers.append(request.inbox, "manifest", f"{status} {base64.b64encode(body).decode()}")
+        except StoreError as e:
+            if is_connected:
+                log.warning("no connection to the coordinator, trying again", error=e.message)
+            is_connected = False
+            time.sleep(1)
+
+
+def _signed_request(message: str, own: WorkerKey) -> Request | None:
+    signatures, _, text = message.partition("\n")
+    if own.accepts(text, signatures[:1000]):
+        with contextlib.suppress(ValidationError):
+            return Request.model_validate_json(text)
+    log.warning("discarded a message that is not a signed request")
+    return None

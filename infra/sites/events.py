@@ -1,0 +1,81 @@
+"""The monitoring events of a site with its own Redis user, which may not use Celery's channels.
+
+The site appends them to a stream that only it can write, and the relay passes them on to monitors. Both sides read an
+event through `SiteEvent`, so nothing else leaves the site or reaches a monitor: no host name, path or traceback.
+"""
+
+import contextlib
+import re
+import threading
+from queue import Full, Queue
+from typing import Annotated, Any, Literal
+
+import redis
+from pydantic import AfterValidator, BaseModel, Field, ValidationError
+
+from quorate import __version__
+from quorate.infra.access.permissions import inbox
+from quorate.infra.redis_state import client
+
+EVENTS = "@events"
+"""The inbox for events. No run has an @ in its name."""
+KEPT = 500
+"""Events that a stream keeps, and that a site holds back while it has no connection."""
+HEARTBEAT_S = 2.0
+
+Text = Annotated[str, Field(max_length=300), AfterValidator(lambda text: re.sub(r"[^\w .,:+-]", "_", text))]
+Number = Annotated[float, Field(ge=0, le=1e12)]
+
+
+class SiteEvent(BaseModel, frozen=True):
+    """One of Celery's events. worker: the part of its name after the @. uuid, args, runtime: of a task."""
+
+    type: Literal[
+        "worker-online", "worker-heartbeat", "worker-offline",
+        "task-received", "task-started", "task-succeeded", "task-failed",
+    ]  # fmt: skip
+    worker: str = Field(pattern=r"^[a-zA-Z0-9_.-]{1,64}$")
+    version: Text = ""
+    device: Text = ""
+    active: int = Field(default=0, ge=0, le=10**6)
+    processed: int = Field(default=0, ge=0, le=10**12)
+    loadavg: tuple[Number, Number, Number] | None = None
+    uuid: Text = ""
+    args: Text = ""
+    runtime: Number | None = None
+
+
+def read_event(fields: dict[str, str]) -> SiteEvent | None:
+    """The event in an entry of the stream; None if it is anything else."""
+    try:
+        return SiteEvent.model_validate_json(fields.get("event", "")[:4096])
+    except ValidationError:
+        return None
+
+
+def append_event(connection: redis.Redis, site: str, event: SiteEvent) -> None:
+    """Append to a site's stream. Raises RedisError."""
+    connection.xadd(inbox(site, EVENTS), {"event": event.model_dump_json(exclude_defaults=True)}, maxlen=KEPT)
+
+
+class EventWriter:
+    """Sends the events of one worker in a thread, so that a bad connection never holds up a task."""
+
+    def __init__(self, url: str, site: str, node: str, device: str) -> None:
+        """node: the worker's name. device: what it computes on."""
+        self._redis, self._site = client(url, retries=1), site
+        worker = re.sub(r"[^a-zA-Z0-9_.-]", "_", node.rpartition("@")[2])[:64]
+        self._own = {"worker": worker, "version": __version__, "device": device}
+        self._waiting: Queue[SiteEvent] = Queue(KEPT)
+        threading.Thread(target=self._send_all, name="events", daemon=True).start()
+
+    def send(self, type: str, **fields: Any) -> None:
+        """Send the known fields of an event, if its type is known."""
+        with contextlib.suppress(ValidationError, Full):
+            self._waiting.put_nowait(SiteEvent.model_validate({**fields, **self._own, "type": type}))
+
+    def _send_all(self) -> None:
+        while True:
+            event = self._waiting.get()
+            with contextlib.suppress(redis.RedisError):
+                append_event(self._redis, self._site, event)

@@ -1,0 +1,128 @@
+"""The gateway: HAProxy, which ends TLS on one public port and passes connections on to Redis or the S3.
+
+It tells the two apart by the first byte, so one host name or an IP address is enough. Of the S3 it exposes only the
+signed GET and PUT of grants.
+"""
+
+import errno
+import re
+import shutil
+import socket
+from dataclasses import dataclass
+from pathlib import Path
+from urllib.parse import urlsplit
+
+from quorate.infra.files import write_whole
+from quorate.infra.local.local_servers import installed
+from quorate.infra.sites.address import HostPort, PublicAddress
+from quorate.infra.sites.certificates import check_certificate, own_certificate, private_certificate
+from quorate.schemas.errors import ConfigError, SettingsError
+
+HEALTH = "/quorate-health"
+"""The path at which anybody can ask whether the S3 behind the gateway answers."""
+
+CONFIGURATION = """\
+global
+  maxconn 2000
+  ssl-default-bind-options ssl-min-ver TLSv1.2
+defaults
+  mode tcp
+  option tcpka
+  timeout connect 5s
+  timeout client 1h
+  timeout server 1h
+frontend sites
+  bind {listen.host}:{listen.port} ssl crt server.pem
+  tcp-request inspect-delay 30s
+  tcp-request content accept if {{ req.len gt 0 }}
+  tcp-request content reject
+  use_backend redis if {{ req.payload(0,1) -m str * }}
+  default_backend s3
+backend redis
+  server redis {redis.host}:{redis.port}
+backend s3
+  mode http
+  timeout http-request 30s
+  acl grant_method method GET PUT
+  acl in_bucket path_beg /{bucket}/
+  acl signed url_param(X-Amz-Signature) -m found
+  http-request return status 200 if {{ path {health} }} {{ nbsrv(s3) gt 0 }}
+  http-request return status 503 if {{ path {health} }}
+  http-request deny unless grant_method in_bucket signed
+  server s3 {s3.host}:{s3.port} check inter 5s fastinter 500ms downinter 500ms rise 1
+"""
+
+
+@dataclass(frozen=True)
+class Gateway:
+    """keys: the folder of keys. listen: by default all IPv4 addresses, on the public port.
+
+    certificate, key: the user's; without them a private CA signs one.
+    """
+
+    keys: Path
+    public: HostPort
+    listen: HostPort | None = None
+    certificate: Path | None = None
+    key: Path | None = None
+
+    @property
+    def folder(self) -> Path:
+        """Where its certificates and its configuration are."""
+        return self.keys / "gateway"
+
+    @property
+    def bound(self) -> HostPort:
+        """Where it listens."""
+        return self.listen or HostPort("0.0.0.0", self.public.port)
+
+    def prepare(self) -> PublicAddress:
+        """Check that it can start, write its certificate, and note its address for invitations. Raises ConfigError."""
+        haproxy()
+        _check_port(self.bound)
+        self.folder.mkdir(mode=0o700, parents=True, exist_ok=True)
+        if self.certificate:
+            pem, ca = own_certificate(self.certificate, self.key)
+        else:
+            pem, ca = private_certificate(self.folder / "private-ca.pem", self.public.host)
+        write_whole(self.folder / "server.pem", pem)
+        check_certificate(self.folder / "server.pem", self.public.host, ca)
+        write_whole(self.folder / "ca.pem", ca.encode())
+        address = PublicAddress(address=str(self.public), ca=ca)
+        address.save(self.keys)
+        return address
+
+    def command(self, redis_url: str, s3_url: str) -> list[str]:
+        """Write the configuration for these servers, and return the command that runs it. Raises SettingsError."""
+        bucket = urlsplit(s3_url).path.strip("/")
+        if not re.fullmatch(r"[\w.-]+", bucket):
+            raise SettingsError("the gateway needs an S3 in QUORATE_BLOBS", hint="e.g. http://minio:9000/quorate")
+        redis, s3 = _server(redis_url, "redis", 6379), _server(s3_url, "http", 80)
+        text = CONFIGURATION.format(listen=self.bound, redis=redis, s3=s3, bucket=bucket, health=HEALTH)
+        self.folder.mkdir(mode=0o700, parents=True, exist_ok=True)
+        write_whole(self.folder / "haproxy.cfg", text.encode())
+        return [str(haproxy()), "-db", "-C", str(self.folder.absolute()), "-f", "haproxy.cfg"]
+
+
+def haproxy() -> Path:
+    """The program. Debian keeps it in a folder that only root has on its PATH. Raises ConfigError."""
+    program = installed("haproxy") or shutil.which("haproxy", path="/usr/sbin:/usr/local/sbin")
+    if program is None:
+        raise ConfigError("a public address needs HAProxy, which is not installed", hint="apt install haproxy")
+    return Path(program)
+
+
+def _server(url: str, scheme: str, default_port: int) -> HostPort:
+    parts = urlsplit(url)
+    if parts.scheme != scheme or not parts.hostname:
+        raise SettingsError(f"the gateway forwards to {scheme}://HOST:PORT, not to a URL with {parts.scheme}:")
+    return HostPort(parts.hostname, parts.port or default_port)
+
+
+def _check_port(address: HostPort) -> None:
+    try:
+        socket.create_server(address, family=socket.AF_INET6 if ":" in address.host else socket.AF_INET).close()
+    except OSError as e:
+        hints = {errno.EACCES: "ports below 1024 need root: name another, as in HOST:8443"}
+        hint = hints.get(e.errno or 0, "name another port, or another address with --listen")
+        raise ConfigError(f"cannot listen on {address}: {(e.strerror or '').partition(' (')[0]}", hint=hint) from None

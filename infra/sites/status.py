@@ -1,0 +1,63 @@
+"""What the coordinator knows about its sites at this moment."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass, replace
+from typing import Any
+from urllib.parse import urlsplit
+
+import redis
+
+from quorate.infra.access.keyring import Member
+from quorate.infra.access.permissions import inbox
+from quorate.infra.bus import KEYS, queue
+from quorate.infra.redis_state import client, key
+from quorate.infra.settings import REDIS, Settings
+from quorate.infra.sites.events import EVENTS, read_event
+from quorate.infra.state import claim_name
+from quorate.infra.stream import position
+
+
+@dataclass(frozen=True)
+class SiteStatus:
+    """state: `online`, `offline`, `invited` until the site has joined, or `unknown` without Redis.
+
+    silent_s: seconds since its last event.
+    version, device: empty if unknown; workers before 0.6 do not tell. waiting: tasks in its queue. keys: valid ones.
+    """
+
+    name: str
+    role: str
+    keys: int
+    state: str = "unknown"
+    silent_s: float | None = None
+    version: str = ""
+    device: str = ""
+    waiting: int | None = None
+
+
+def site_statuses(settings: Settings, sites: Mapping[str, Member]) -> list[SiteStatus]:
+    """The status of these sites. One is online while a worker renews its claim."""
+    known = [SiteStatus(name, site.invited_as or "site", len(site.generations)) for name, site in sites.items()]
+    if urlsplit(settings.state).scheme not in REDIS:
+        return known
+    try:
+        with client(settings.state_url, retries=0) as state, client(settings.bus_url, retries=0) as bus:
+            return [_looked_up(status, sites[status.name], state, bus) for status in known]
+    except redis.RedisError:
+        return known
+
+
+def _looked_up(known: SiteStatus, member: Member, state: Any, bus: Any) -> SiteStatus:
+    name = known.name
+    is_online = bool(state.exists(key(claim_name(name), "lease")))
+    has_joined = not all(keys.is_invitation for keys in member.generations)
+    id, fields = next(iter(state.xrevrange(inbox(name, EVENTS), count=1)), ("", {}))
+    event = read_event(fields)
+    return replace(
+        known,
+        state="online" if is_online else "offline" if has_joined else "invited",
+        silent_s=max(0.0, state.time()[0] - position(id)[0] / 1000) if id else None,
+        version=event.version if event else "",
+        device=event.device if event else "",
+        waiting=int(bus.llen(KEYS + queue(name))),
+    )

@@ -1,0 +1,262 @@
+"""A public coordinator on loopback: invitations, what its port exposes, sites in Flower, and a site of release 0.3."""
+
+import json
+import os
+import re
+import shutil
+import ssl
+import subprocess
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+from pathlib import Path
+
+import pytest
+import redis
+import urllib3
+from playwright.sync_api import Browser, Page, expect
+
+from quorate.infra.access.keyring import read_keyring
+from quorate.infra.access.permissions import inbox
+from quorate.infra.local.child_process import Child, start, wait_for
+from quorate.infra.local.free_ports import free_port
+from quorate.infra.site_access import read_environment
+from quorate.infra.sites.certificates import private_certificate
+from quorate.infra.sites.events import EVENTS
+from quorate.infra.sites.invitation import Invitation, read_invitation
+from quorate.infra.sites.joining import CREDENTIALS, JOIN, NewKey
+from tests.stack.servers import eventually, needs_haproxy
+from tests.support.site_images import write_site_images
+from tests.support.up_process import said, up
+
+pytestmark = [pytest.mark.stack, pytest.mark.timeout(900)]
+ROOT = Path(__file__).parents[2]
+EXPERIMENT = """
+name: joint
+defaults: "0.3"
+sites: [north, old]
+model: {backbone: {name: tiny}}
+method: {name: fedclip}
+secure_aggregation: true
+rounds: {versions: 2, in_flight: 2, quorum: 2, floor: 2}
+"""
+
+
+@dataclass
+class Coordinator:
+    """`quorate up --public` in the folder `coordinator`; the other folders are those of its sites."""
+
+    root: Path
+    port: int
+    children: list[Child] = field(default_factory=list)
+
+    @property
+    def keys(self) -> Path:
+        return self.root / "coordinator/.quorate/up"
+
+    def type(self, line: str, where: str = "coordinator", status: int = 0) -> str:
+        (self.root / where).mkdir(exist_ok=True)
+        done = subprocess.run(
+            ["sh", "-c", line], cwd=self.root / where, capture_output=True, text=True, timeout=400, check=False
+        )
+        assert done.returncode == status, done.stdout + done.stderr
+        return done.stdout + done.stderr
+
+    def keep_running(self, line: str, where: str) -> Child:
+        command = ["sh", "-c", line.replace("quorate ", "exec quorate ", 1)]
+        self.children.append(start("shell", command, self.root / where, cwd=self.root / where))
+        return self.children[-1]
+
+    def hand_over(self, name: str, where: str) -> None:
+        (self.root / where).mkdir(exist_ok=True)
+        shutil.copy(self.keys / "sites" / name, self.root / where)
+
+    def states(self) -> dict[str, dict]:
+        return {site["name"]: site for site in json.loads(self.type("quorate site list --json"))}
+
+    def redis_of(self, credentials: Invitation) -> redis.Redis:
+        return redis.Redis.from_url(credentials.state, password=credentials.password, ssl_ca_data=credentials.ca)
+
+
+def ready(child: Child, text: str = '"event": "ready"') -> None:
+    wait_for(lambda: text in child.log.read_text(), child, 400)
+
+
+@pytest.fixture(scope="module")
+def coordinator(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Coordinator]:
+    """With the site north and the key holder, which have joined, and an open invitation for absent."""
+    needs_haproxy()
+    found = Coordinator(tmp_path_factory.mktemp("gateway"), free_port())
+    (found.root / "coordinator").mkdir()
+    public = ("--public", f"127.0.0.1:{found.port}", "--listen", "127.0.0.1", "--workers", "0")
+    with up(found.root / "coordinator", *public, "--site", "north", "--key-holder", "keys"):
+        try:
+            found.hand_over("north.invitation", "north")
+            found.hand_over("keys.invitation", "keys")
+            write_site_images(found.root / "north/images")
+            north = found.keep_running("quorate join north.invitation images", "north")
+            ready(found.keep_running("quorate join keys.invitation", "keys"), "is connected")
+            found.type("quorate site invite absent")
+            ready(north)
+            yield found
+        finally:
+            for child in found.children:
+                child.stop()
+
+
+@pytest.fixture(scope="module")
+def after_a_run(coordinator: Coordinator) -> Coordinator:
+    """North and a site that runs commit 4771cda have finished a masked run."""
+    source = coordinator.root / "old/source"
+    source.mkdir(parents=True)
+    archive = subprocess.run(["git", "archive", "4771cda"], cwd=ROOT, capture_output=True, check=False)
+    if archive.returncode:
+        pytest.skip("this checkout lacks the commit 4771cda")
+    subprocess.run(["tar", "-x", "-C", source], input=archive.stdout, check=True)
+    coordinator.type("quorate site add old")
+    coordinator.hand_over("old.env", "old")
+    write_site_images(coordinator.root / "old/images", seed=1)
+    (coordinator.root / "old/site.yaml").write_text("data: {name: folder, params: {root: images}}\n")
+    env = f"export PYTHONPATH={source} SSL_CERT_FILE={coordinator.keys / 'gateway/ca.pem'}"
+    assert coordinator.type(f"{env}; quorate version", "old").startswith("0.3.0")
+    ready(coordinator.keep_running(f"{env}; . ./old.env && quorate worker --site old --data site.yaml", "old"))
+    (coordinator.root / "coordinator/joint.yaml").write_text(EXPERIMENT)
+    coordinator.type("quorate submit joint.yaml && quorate watch joint")
+    return coordinator
+
+
+@pytest.fixture
+def flower(coordinator: Coordinator, browser: Browser) -> Iterator[Page]:
+    url, password = re.search(
+        r"(http://\S+)\s+user ops, password (\S+)", said(coordinator.root / "coordinator")
+    ).groups()
+    login = urllib3.make_headers(basic_auth=f"ops:{password}")
+    with browser.new_context(base_url=url, extra_http_headers=login) as context:
+        yield context.new_page()
+
+
+def test_a_site_makes_its_own_secrets_and_its_invitation_works_once(coordinator: Coordinator) -> None:
+    invitation = read_invitation(coordinator.root / "north/north.invitation")
+    own = read_invitation(coordinator.root / "north" / CREDENTIALS)
+    assert own.password != invitation.password and own.worker_key.answer_key != invitation.worker_key.answer_key
+    assert (coordinator.root / "north" / CREDENTIALS).stat().st_mode & 0o077 == 0
+    stored = b"".join(path.read_bytes() for path in coordinator.keys.rglob("*") if path.is_file())
+    assert own.password.encode() not in stored and own.worker_key.answer_key.encode() not in stored
+    assert not (coordinator.keys / "sites/north.invitation").exists()
+    second = coordinator.type("quorate join ../north/north.invitation ../north/images", "thief", status=2)
+    assert "used elsewhere or withdrawn" in second and "quorate site invite north" in second
+    assert os.listdir(coordinator.root / "thief") == []
+
+
+def test_the_password_of_an_invitation_is_not_enough_to_set_a_key(coordinator: Coordinator) -> None:
+    before = read_keyring(coordinator.keys).members["absent"]
+    body = NewKey(answer_key="0" * 64, password_sha256="1" * 64).model_dump_json()
+    with coordinator.redis_of(read_invitation(coordinator.keys / "sites/absent.invitation")) as site:
+        site.xadd(inbox("absent", JOIN), {"author": "manifest", "body": body, "signature": "ab" * 64})
+    log = coordinator.keys / "relay.log"
+    eventually(lambda: "no open invitation has signed" in log.read_text(), "the relay has seen it")
+    assert read_keyring(coordinator.keys).members["absent"] == before
+
+
+def test_an_invitation_of_another_ca_is_refused_before_anything_is_written(coordinator: Coordinator) -> None:
+    _, other = private_certificate(coordinator.root / "other-ca.pem", "127.0.0.1")
+    invitation = read_invitation(coordinator.keys / "sites/absent.invitation").model_copy(update={"ca": other})
+    invitation.save(coordinator.root / "misled/absent.invitation", "")
+    refusal = coordinator.type("quorate join absent.invitation ../north/images", "misled", status=2)
+    assert "certificate is not trusted" in refusal and len(refusal.splitlines()) == 1
+    assert os.listdir(coordinator.root / "misled") == ["absent.invitation"]
+
+
+@pytest.mark.parametrize(
+    ("method", "path"),
+    [
+        ("GET", "/minio/health/ready"),
+        ("GET", "/minio/admin/v3/info?X-Amz-Signature=0"),
+        ("GET", "/quorate/runs"),
+        ("POST", "/quorate/runs?X-Amz-Signature=0"),
+        ("DELETE", "/quorate/runs?X-Amz-Signature=0"),
+    ],
+)
+def test_the_port_passes_on_nothing_but_grants(coordinator: Coordinator, method: str, path: str) -> None:
+    context = ssl.create_default_context(cafile=coordinator.keys / "gateway/ca.pem")
+    with urllib3.PoolManager(ssl_context=context, retries=False) as https:
+        answer = https.request(method, f"https://127.0.0.1:{coordinator.port}{path}")
+    assert answer.status == 403 and b"administrative rules" in answer.data
+
+
+def test_a_site_of_release_0_3_trains_beside_a_new_one(after_a_run: Coordinator) -> None:
+    report = json.loads((after_a_run.root / "coordinator/runs/joint/report.json").read_text())
+    assert (report["status"], report["version"], sorted(report["ledger"])) == ("finished", 2, ["north", "old"])
+    eventually(lambda: after_a_run.states()["old"]["silent_s"] is not None, "the relay has noticed the old site")
+    assert after_a_run.states()["old"]["state"] == "online"
+
+
+def test_flower_shows_workers_tasks_and_queues_of_sites(after_a_run: Coordinator, flower: Page) -> None:
+    flower.goto("/tasks")
+    row = flower.locator("tr", has_text="v1 north train")
+    expect(row).to_contain_text("SUCCESS")
+    expect(row).to_contain_text("north@")
+    flower.goto("/broker")
+    for site in ("north", "old", "absent"):
+        expect(flower.locator("body")).to_contain_text(f"quorate.site.{site}")
+    flower.goto("/workers")
+    for site in ("north", "old", "keys"):
+        expect(flower.locator("tr", has_text=f"{site}@")).to_contain_text("Online")
+    flower.click("text=north@")
+    expect(flower.locator("body")).to_contain_text("quorate.site.north")
+    everything = flower.request.get("/api/tasks").text() + flower.request.get("/api/workers").text()
+    assert "north train" in everything and "X-Amz" not in everything and str(after_a_run.root) not in everything
+
+
+def test_a_site_can_neither_read_nor_forge_the_events_of_another(after_a_run: Coordinator, flower: Page) -> None:
+    def tasks() -> dict[str, dict]:
+        return flower.request.get("/api/tasks").json()
+
+    victim = next(uuid for uuid, task in tasks().items() if task["args"] == "v1 north train")
+    forged = {"type": "task-failed", "worker": "x", "uuid": victim, "hostname": tasks()[victim]["worker"]}
+    markup = {"type": "task-received", "worker": "x", "uuid": "<b>", "args": "<img src=x onerror=alert(1)>"}
+    with after_a_run.redis_of(read_invitation(after_a_run.keys / "sites/absent.invitation")) as site:
+        for command in (
+            ("XADD", inbox("north", EVENTS), "*", "event", "{}"),
+            ("XRANGE", inbox("north", EVENTS), "-", "+"),
+            ("PUBLISH", "quorate:bus:/0.celeryev/task.failed", "{}"),
+            ("PSUBSCRIBE", "*"),
+        ):
+            with pytest.raises(redis.exceptions.NoPermissionError):
+                site.execute_command(*command)
+        for event in ("not JSON", json.dumps(markup), json.dumps(forged)):
+            site.xadd(inbox("absent", EVENTS), {"event": event})
+    eventually(lambda: f"absent:{victim}" in tasks(), "Flower has the forged event, under the name of its sender")
+    assert tasks()[victim]["state"] == "SUCCESS" and tasks()[f"absent:{victim}"]["worker"] == "absent@x"
+    assert "<" not in json.dumps(tasks()["absent:_b_"])
+
+
+def test_check_knows_which_sites_exist_and_which_are_online(coordinator: Coordinator) -> None:
+    (coordinator.root / "coordinator/typo.yaml").write_text(EXPERIMENT.replace("old]", "absent, nroth]"))
+    found = coordinator.type("quorate check typo.yaml", status=2)
+    assert "there is no site nroth" in found and "warning: absent has not joined yet" in found
+    assert "north is online" in found and "keys is online" in found
+
+
+def test_a_rotated_key_holder_joins_again_and_is_out_when_it_is_removed(coordinator: Coordinator) -> None:
+    coordinator.type("quorate site invite second --key-holder")
+    passwords = []
+    for _ in range(2):
+        coordinator.hand_over("second.invitation", "second")
+        (coordinator.root / "second/shell.log").unlink(missing_ok=True)
+        ready(child := coordinator.keep_running("quorate join second.invitation", "second"), "is connected")
+        child.stop()
+        passwords.append(read_invitation(coordinator.root / "second" / CREDENTIALS).password)
+        coordinator.type("quorate keys retire second && quorate keys rotate second")
+    assert len(set(passwords)) == 2 and coordinator.states()["second"]["keys"] == 2
+    coordinator.type("quorate site remove second")
+    assert "used elsewhere or withdrawn" in coordinator.type("quorate join", "second", status=2)
+    assert not (coordinator.keys / "sites/second.invitation").exists()
+
+
+def test_the_settings_name_the_public_address_and_the_invited_key_holder(coordinator: Coordinator) -> None:
+    env = read_environment(coordinator.keys / "env")
+    assert (env["QUORATE_S3_PUBLIC"], env["QUORATE_KEY_HOLDER"]) == (
+        f"https://127.0.0.1:{coordinator.port}",
+        "site:keys",
+    )
+    assert "key-holder" not in (coordinator.keys / "pids").read_text()
