@@ -8,6 +8,7 @@ from pathlib import Path
 
 from quorate.infra.settings import Settings
 from quorate.orchestrator.api.data_warnings import data_warnings
+from quorate.orchestrator.api.encoding_time import encoding_time
 from quorate.orchestrator.api.findings import Findings
 from quorate.orchestrator.api.image_shapes import describe_shapes
 from quorate.orchestrator.api.leak_checks import leak_warnings
@@ -22,6 +23,7 @@ from quorate.schemas.experiment import SiteData
 from quorate.schemas.objective import FEWEST_CLASSES, IN_WORDS
 from quorate.schemas.splits import EarlierRun
 from quorate.workers.class_texts import name_warnings
+from quorate.workers.data.features import Features
 from quorate.workers.data.image_contents import with_contents
 from quorate.workers.data.image_copies import with_copies
 from quorate.workers.data.images import UNREADABLE_HINT, Images
@@ -63,6 +65,9 @@ def check_experiment(plan: Plan, environment: Settings, findings: Findings) -> N
     is_loaded = _check_backbone(plan, classes, environment, findings)
     with findings.step("looking at the shapes of the images"):
         _check_shapes(paths, plan.backbone if is_loaded else None, findings)
+    if is_loaded and plan.backbone.is_slow and not findings.problems:
+        with findings.step("timing the backbone", LOADING_S):
+            findings.facts += encoding_time(Features(plan.backbone, environment.cache), paths)
 
 
 def check_site(site: SiteData, environment: Settings, findings: Findings) -> None:
