@@ -34,16 +34,7 @@ def run(  # noqa: PLR0917 (click names each)
     verbose: bool = False,
 ) -> None:
     """Run an EXPERIMENT, a YAML file or a name from `quorate list examples`, and write the result to runs/NAME."""
-    if seeds is not None and experiment is None:
-        raise ConfigError("--seeds needs an experiment file")
-    if experiment is None and resume is None:
-        raise ConfigError("give an experiment file, or --resume RUN")
-    if resume is not None and experiment is not None and (name, seeds) != (None, None):
-        raise ConfigError("--resume names the run, so it cannot be combined with --name or --seeds")
-    if standby and resume is None:
-        raise ConfigError("--standby needs --resume RUN")
-    if overrides and experiment is None:
-        raise ConfigError("--set cannot be combined with --resume alone", hint="give the experiment file too")
+    _check_options(experiment, name, resume, seeds, overrides, standby=standby)
     print_starting(None if seeds is not None else experiment, overrides, quiet=as_json)
     from quorate.orchestrator.api import launcher  # noqa: PLC0415
     from quorate.orchestrator.cli import multi_seed  # noqa: PLC0415
@@ -67,6 +58,27 @@ def run(  # noqa: PLR0917 (click names each)
     print_result(report, folder, as_json=as_json, verbose=verbose)
     if report.status != "finished":
         sys.exit(1)
+
+
+def _check_options(
+    experiment: Path | None,
+    name: str | None,
+    resume: str | None,
+    seeds: str | None,
+    overrides: tuple[str, ...],
+    *,
+    standby: bool,
+) -> None:
+    if seeds is not None and experiment is None:
+        raise ConfigError("--seeds needs an experiment file")
+    if experiment is None and resume is None:
+        raise ConfigError("give an experiment file, or --resume RUN")
+    if resume is not None and experiment is not None and (name, seeds) != (None, None):
+        raise ConfigError("--resume names the run, so it cannot be combined with --name or --seeds")
+    if standby and resume is None:
+        raise ConfigError("--standby needs --resume RUN")
+    if overrides and experiment is None:
+        raise ConfigError("--set cannot be combined with --resume alone", hint="give the experiment file too")
 
 
 def print_result(report: Report, folder: Path, *, as_json: bool, verbose: bool = False) -> None:
