@@ -5,12 +5,18 @@ on:
 permissions: {contents: read}
 
 jobs:
-  test:
+  make:
+    name: ${{ matrix.target }} (${{ matrix.python }})
     runs-on: ubuntu-latest
-    timeout-minutes: 60
+    timeout-minutes: 40
     strategy:
       fail-fast: false
-      matrix: {python: ["3.11", "3.13"]}
+      matrix:
+        python: ["3.11", "3.13"]
+        target: [check, test, test-slow, test-published, test-stack, test-faults, test-compose]
+        exclude:  # one version is enough for these
+          - {python: "3.13", target: test-faults}
+          - {python: "3.13", target: test-compose}
     env: {CI: "true"}
     steps:
       - uses: actions/checkout@v4
@@ -20,18 +26,4 @@ jobs:
       - uses: mamba-org/setup-micromamba@v2  # puts micromamba on the PATH
         with: {init-shell: none}
       - run: make servers
-      - run: make check
-      - run: make test
-      - run: make test-published
-      - run: make test-stack
-      - run: make test-faults
-
-  compose:
-    runs-on: ubuntu-latest
-    timeout-minutes: 40
-    env: {CI: "true"}
-    steps:
-      - uses: actions/checkout@v4
-      - uses: actions/setup-python@v5
-        with: {python-version: "3.11"}
-      - run: make test-compose
+      - run: make ${{ matrix.target }}

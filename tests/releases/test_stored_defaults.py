@@ -1,7 +1,7 @@
-"""Runs of commit 4771cda keep the defaults, the split and the features that they had.
+"""Runs of commit 4771cda and of release 0.5.0 keep the defaults, the split and the features that they had.
 
-`runs_of_4771cda.tar.xz` is a folder in which that commit ran each METHOD.yaml twice, with late updates: to its end, and
-until it was interrupted after version 2 of 5. expected.json has what it said of the first.
+`runs_of_*.tar.xz` is a folder in which that code ran each METHOD.yaml twice, with late updates: to its end, and until
+it was interrupted after version 2 of 5. expected.json has what it said of the first.
 """
 
 import json
@@ -18,12 +18,15 @@ from quorate.orchestrator.api.launcher import launch
 from quorate.orchestrator.cli.audit import audit
 from tests.support.isolation import share_drawings
 
-pytestmark = pytest.mark.parametrize("method", ["fedclip", "fedavg", "gda"])
+pytestmark = pytest.mark.parametrize(
+    ("release", "method"),
+    [("4771cda", "fedclip"), ("4771cda", "fedavg"), ("4771cda", "gda"), ("0_5", "fedclip"), ("0_5", "logistic")],
+)
 
 
 @pytest.fixture(autouse=True)
-def stored(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    with tarfile.open(Path(__file__).with_name("runs_of_4771cda.tar.xz")) as sample:
+def stored(release: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    with tarfile.open(Path(__file__).with_name(f"runs_of_{release}.tar.xz")) as sample:
         sample.extraction_filter = getattr(tarfile, "data_filter", None)  # Python 3.11.3 and older have none
         sample.extractall(tmp_path)
     share_drawings(tmp_path / "cache")

@@ -125,5 +125,7 @@ def test_a_site_and_an_adapters_own_backbone_take_the_fit_from_the_setting(tmp_p
 
 
 def test_a_backbone_that_cannot_do_it_is_refused():
-    with pytest.raises(ConfigError, match=r"model\.fit: the backbone tests\.toys:ToyBackbone cannot pad images"):
+    with pytest.raises(
+        ConfigError, match=r"model\.fit: the backbone tests\.support\.toys:ToyBackbone cannot pad images"
+    ):
         run({"backbone": "tests.support.toys:ToyBackbone", "fit": "pad"})

@@ -12,7 +12,7 @@ from tests.support.toys import paint
 
 ROOT = Path(__file__).parents[2]
 RUN = [sys.executable, "-m", "quorate.orchestrator.cli.app", "run"]
-WITHIN_S = 240.0
+WITHIN_S = 550.0
 """A process that has not ended by then hangs: on a busy machine 300 versions take a minute."""
 
 

@@ -22,12 +22,20 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 @pytest.hookimpl(tryfirst=True)  # before -m selects
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    table = read_table((TESTS / "slow.txt").read_text(encoding="utf-8").splitlines())
+    table = slow_table()
     for item in items:
         if is_slow(item.nodeid.removeprefix("tests/"), table):
             item.add_marker("slow")
         if "sweep" in getattr(item, "fixturenames", ()):
             item.add_marker("sweep")
+
+
+def pytest_report_header() -> list[str]:
+    return [f"tests/slow.txt names what is gone: {name}" for name in stale(slow_table())]
+
+
+def slow_table() -> dict[str, bool]:
+    return read_table((TESTS / "slow.txt").read_text(encoding="utf-8").splitlines())
 
 
 def read_table(lines: Sequence[str]) -> dict[str, bool]:
@@ -47,6 +55,19 @@ def is_slow(case: str, table: dict[str, bool]) -> bool:
     """What the table says of the case, or else of its test, or else of its file."""
     names = (case, case.partition("[")[0], case.partition("::")[0])
     return next((table[name] for name in names if name in table), False)
+
+
+def stale(table: dict[str, bool]) -> list[str]:
+    """The names whose file or function does not exist."""
+
+    def exists(name: str) -> bool:
+        file, *inside = name.partition("[")[0].split("::")
+        path = TESTS / file
+        return path.is_file() and (
+            not inside or bool(re.search(rf"(?m)^(def |class )?{inside[0]}\b", path.read_text("utf-8")))
+        )
+
+    return [name for name in table if not exists(name)]
 
 
 @pytest.fixture

@@ -300,7 +300,7 @@ def test_an_adapter_that_was_changed_is_not_taken_for_that_of_the_run_beside_it(
 
 
 def test_a_file_alone_cannot_make_code_from_elsewhere_run(adapter: Path, tmp_path: Path) -> None:
-    with pytest.raises(PluginError, match=r"--plugin tests\.toys:ToyBackbone"):
+    with pytest.raises(PluginError, match=r"--plugin tests\.support\.toys:ToyBackbone"):
         classifier(read_adapter(adapter), tmp_path)
 
 

@@ -14,6 +14,7 @@ from quorate.orchestrator.engine.versions import Versions
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.simulation.simulator import Simulator
 from quorate.orchestrator.storage import keys
+from quorate.orchestrator.storage.cleanup import sweep
 from quorate.orchestrator.storage.commits import Commits
 from quorate.schemas.errors import BlobError, BlobExists, BlobMissing
 from quorate.schemas.messages import ALL, BlobRef, Description, Manifest, Split
@@ -21,7 +22,6 @@ from quorate.schemas.run_records import Accepted, Commit, Event, Final, Held, Le
 from quorate.workers.method import Traits
 from quorate.workers.pipeline import Label, write_update
 from quorate.workers.tensors import Tensors
-from tests.support.tiers import Sweep
 from tests.support.toys import experiment
 
 RUN = "r"
@@ -114,7 +114,7 @@ def test_what_is_no_commit_is_an_error_that_names_it(commits: Commits, data: byt
         commits.last()
 
 
-def test_the_journal_and_the_sweep_name_what_is_no_commit(commits: Commits, sweep: Sweep) -> None:
+def test_the_journal_and_the_sweep_name_what_is_no_commit(commits: Commits) -> None:
     commits.write(_commit(commits, 1))
     for name, data in (("00000010.json", b"{}"), ("ten.json", b'{"journal": {}}')):
         key = f"{keys.versions(RUN)}{name}"
@@ -175,7 +175,7 @@ def _model(commits: Commits, value: float) -> BlobRef:
     return commits.put_model(round(value), {"w": torch.tensor([value])})
 
 
-def test_sweeping_keeps_the_last_models_every_tenth_and_current_private_state(commits: Commits, sweep: Sweep) -> None:
+def test_sweeping_keeps_the_last_models_every_tenth_and_current_private_state(commits: Commits) -> None:
     refs = {n: _model(commits, float(n)) for n in range(13)}
     server, old_server = _model(commits, 100.0), _model(commits, 99.0)
     update = commits.blobs.put(keys.upload(RUN, "updates", "v3-a-0", 1, "a"), b"update")
@@ -194,7 +194,7 @@ def test_sweeping_keeps_the_last_models_every_tenth_and_current_private_state(co
     assert len(commits.all()) == 13 and len(commits.journal()) == 13
 
 
-def test_sweeping_leaves_other_runs_alone(commits: Commits, sweep: Sweep) -> None:
+def test_sweeping_leaves_other_runs_alone(commits: Commits) -> None:
     other = commits.blobs.put(keys.upload("r2", "updates", "t", 1, "a"), b"update")
     sweep(commits, commits.write(_commit(commits, 0)))
     assert _there(commits, other)

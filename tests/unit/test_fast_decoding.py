@@ -10,7 +10,6 @@ import simplejpeg
 from PIL import Image
 
 from quorate.schemas.errors import DataError
-from quorate.workers import data
 from quorate.workers.pixels import fast_decoding
 from quorate.workers.pixels.decoding import ORIENTATION
 from quorate.workers.pixels.decoding_processes import (
@@ -90,8 +89,8 @@ def test_a_simplejpeg_that_decodes_differently_is_not_used(monkeypatch: pytest.M
 def test_without_the_extra_pillow_decodes(monkeypatch: pytest.MonkeyPatch, package: str) -> None:
     monkeypatch.setitem(sys.modules, package, None)
     for module in ("resampling", "fast_decoding"):
-        monkeypatch.delitem(sys.modules, f"{data.__name__}.{module}")
-        monkeypatch.delattr(data, module)
+        monkeypatch.delitem(sys.modules, f"quorate.workers.pixels.{module}")
+        monkeypatch.delattr(f"quorate.workers.pixels.{module}")
     assert fastest_decoder.__wrapped__() is with_pillow
 
 

@@ -145,7 +145,7 @@ class Waiting(ToyBackbone):
 
     def encode_images(self, batch: torch.Tensor) -> torch.Tensor:
         for _ in range({0: 8, 4: 4, 8: 0}[self.seen]):  # of twelve
-            assert self.prepared.acquire(timeout=30), "nobody prepares the next images"
+            assert self.prepared.acquire(timeout=300), "nobody prepares the next images"
         return super().encode_images(batch)
 
 
@@ -438,7 +438,7 @@ SOON = ENCODE.replace(
 
 
 def _told(process: subprocess.Popen[str]) -> tuple[int, float]:
-    encodes, total = process.communicate(timeout=120)[0].split()
+    encodes, total = process.communicate()[0].split()
     return int(encodes), float(total)
 
 

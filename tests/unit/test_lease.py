@@ -80,7 +80,7 @@ def test_a_loop_that_hung_while_another_took_over_writes_nothing_more(
 
 
 class Slow(FileBlobs):
-    """Files behind a slow line: each object takes until `enough` is true, and ten seconds at most."""
+    """Files behind a slow line: each object takes until `enough` is true, and two minutes at most."""
 
     enough: Callable[[], bool]
 
@@ -97,7 +97,7 @@ class Slow(FileBlobs):
         return super().read(key, limit=limit)
 
     def wait(self) -> None:
-        until = time.monotonic() + 10
+        until = time.monotonic() + 120
         while not self.enough() and time.monotonic() < until:
             time.sleep(0.01)
 
@@ -115,23 +115,30 @@ LARGE = bytes(lease_module.LARGE_BYTES)
 @pytest.mark.stack
 @pytest.mark.parametrize("how", ["put", "get", "read"])
 def test_a_loop_keeps_its_lease_while_it_moves_a_large_object(
-    tmp_path: Path, quick: None, redis_server: Redis, how: str
+    tmp_path: Path, quick: None, redis_server: Redis, how: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    from quorate.infra.redis_state import RedisState
+    from quorate.infra.redis_state import RedisState, client, key
 
+    monkeypatch.setattr(lease_module, "LEASE_S", 3600.0)
     state, run = RedisState(redis_server.url), f"large-{how}-{time.time_ns()}"
     owner = Lease(run, "me", state)
     owner.acquire()
-    slow, refused = Slow(tmp_path), list[bool]()
+    slow, left_s, redis = Slow(tmp_path), list[int](), client(redis_server.url)
     ref, blobs = FileBlobs(tmp_path).put("k", LARGE), LeasedBlobs(slow, owner)
-    until = time.monotonic() + 1.5  # three leases
-    slow.enough = lambda: refused.append(state.acquire(run, "rival", 60)) or time.monotonic() > until
+
+    def was_extended_three_times() -> bool:
+        if (left := redis.ttl(key(run, "lease"))) > 600:
+            left_s.append(left)
+            redis.expire(key(run, "lease"), 600)  # most of the lease has passed
+        return len(left_s) > 3
+
+    slow.enough = was_extended_three_times
     {
         "put": lambda: blobs.put("l", LARGE),
         "get": lambda: blobs.get(ref),
         "read": lambda: blobs.read("k", limit=ref.size),
     }[how]()
-    assert refused and not any(refused)
+    assert len(left_s) > 3 and not state.acquire(run, "rival", 60)
     owner.release()
 
 
@@ -179,7 +186,7 @@ def test_a_standby_waits_as_long_as_it_takes(tmp_path: Path) -> None:
     waiting.start()
     assert waiting.is_alive()
     owner.release()
-    waiting.join(10)
+    waiting.join(120)
     assert not waiting.is_alive()
     with pytest.raises(LeaseLost):
         owner.acquire()

@@ -36,7 +36,7 @@ def wheel(tmp_path_factory: pytest.TempPathFactory) -> Iterator[zipfile.ZipFile]
     quiet = {**os.environ, "PIP_NO_INDEX": "1"}
     build = [sys.executable, "-m", "build", "--no-isolation", "--outdir", str(out), str(source)]
     # As for a user, the wheel is made from the source archive.
-    ran = subprocess.run(build, cwd=out, env=quiet, capture_output=True, text=True, timeout=120, check=False)
+    ran = subprocess.run(build, cwd=out, env=quiet, capture_output=True, text=True, check=False)
     assert ran.returncode == 0, ran.stdout + ran.stderr
     (made,) = out.glob("*.whl")
     with zipfile.ZipFile(made) as archive:

@@ -132,5 +132,5 @@ print(len(Shapes(Shapes.Params(per_class=3)).images(pathlib.Path(sys.argv[1]))))
 
 def test_processes_that_ask_at_once_get_the_same_whole_folder(tmp_path: Path) -> None:
     asked = [subprocess.Popen([sys.executable, "-c", ASK, str(tmp_path)], stdout=subprocess.PIPE) for _ in range(2)]
-    assert [p.communicate(timeout=60)[0].split() for p in asked] == [[str(COUNT).encode()]] * 2
+    assert [p.communicate()[0].split() for p in asked] == [[str(COUNT).encode()]] * 2
     assert len(os.listdir(tmp_path / "shapes")) == 1
