@@ -63,7 +63,8 @@ class Supervisor:
         wanted = self._open_jobs()
         for job, loop in list(self.loops.items()):
             is_wanted = job in wanted and wanted[job].id == loop.submission
-            if not is_wanted or loop.child.process.poll() is not None:
+            is_replaced = not is_wanted and (job in wanted or not job.exists())  # one that has ended exits by itself
+            if is_replaced or loop.child.process.poll() is not None:
                 self._remove(job, now, is_wanted=is_wanted)
         for job, submission in sorted(wanted.items(), key=lambda item: item[1].at):
             is_due = job not in self.loops and now >= self.restarts[submission.id].not_before and job.is_open()

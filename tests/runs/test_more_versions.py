@@ -56,6 +56,19 @@ def test_the_same_call_with_more_versions_goes_on(folder: Path, capsys: pytest.C
     assert quorate.run(asked(), name="mine", rounds={"versions": 4}).details == result.details
 
 
+def test_one_that_is_interrupted_on_its_way_does_not_count_as_ended(
+    folder: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    def interrupt(progress: quorate.Progress) -> None:
+        if progress.version == 3:
+            raise KeyboardInterrupt
+
+    with pytest.raises(KeyboardInterrupt):
+        quorate.run(asked(), name="mine", rounds={"versions": 4}, callback=interrupt)
+    assert quorate.run(asked(), name="mine", rounds={"versions": 4}).details.version == 4
+    assert "has already ended" not in capsys.readouterr().err
+
+
 def test_a_run_whose_store_was_emptied_says_so(folder: Path) -> None:
     commits = Commits("mine", FileBlobs(folder / ".quorate" / "blobs"))
     commits.blobs.delete(*commits.blobs.keys(keys.root("mine")))
