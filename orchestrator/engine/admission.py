@@ -6,7 +6,7 @@ Reads the object store; sends nothing and decides nothing about rounds.
 from collections.abc import Collection
 from math import inf
 
-from quorate.orchestrator.engine import increments, validation
+from quorate.orchestrator.engine import increments
 from quorate.orchestrator.engine.events import record_answered, record_lost
 from quorate.orchestrator.engine.protected_rounds import ProtectedRounds
 from quorate.orchestrator.engine.run_state import RunState
@@ -59,10 +59,8 @@ class Admission:
             reason = "duplicate" if manifest.task_id in state.finished or is_held else "unknown or too old"
             self.state.journal.record("ignored", at, state.version, task=manifest.task_id, reason=reason)
             if not is_held and manifest.run == self.commits.run:
-                sent = (manifest.task_id, manifest.attempt)
-                state.to_delete |= {
-                    keys.upload(manifest.run, kind, *sent, r.client) for r in manifest.results for kind in keys.UPLOADS
-                }
+                sent, clients = (manifest.task_id, manifest.attempt), [result.client for result in manifest.results]
+                state.garbage.mark(keys.upload(manifest.run, kind, *sent, c) for c in clients for kind in keys.UPLOADS)
             return
         if task.task_id in state.open and task.started_at is None:
             state.mark_started(task.task_id, task.asked_at)  # a worker has begun it, so its deadline counts
@@ -103,7 +101,7 @@ class Admission:
     def _finish(self, task: OpenTask) -> None:
         """Mark a task as answered. Its uploads are deleted after the first commit that does not refer to them."""
         self.state.finish_task(task)
-        self.state.to_delete.update(keys.task_uploads(self.commits.run, task))
+        self.state.garbage.mark(keys.task_uploads(self.commits.run, task))
 
     def _admit(self, held: Held) -> None:
         manifest, task, at = held.manifest, self.state.find(held.manifest), held.due
@@ -133,15 +131,11 @@ class Admission:
             self._take_evaluation(task, result, at)
 
     def _take_evaluation(self, task: OpenTask, result: ClientResult, at: float) -> None:
-        state, score = self.state, self.plan.experiment.evaluate.score
         if problem := implausible(result) or unusable_personal_model(result, task, self.commits.run):
             self._record_loss(task, result.client, at, problem)
             return
-        state.journal.record("evaluated", at, task.base, result.client, **_scores(result))
-        if (accuracy := result.metrics.get("validation")) is not None:
-            state.validation = validation.add(state.validation, task.base, task.site or "", accuracy)
-        if score != "accuracy" and (counts := result.validation_predictions):
-            state.validation = validation.add_predictions(state.validation, task.base, task.site or "", counts, score)
+        self.state.journal.record("evaluated", at, task.base, result.client, **_scores(result))
+        self.state.add_validation(task, result, self.plan.experiment.evaluate.score)
 
     def _take_update(self, task: OpenTask, result: ClientResult, at: float) -> None:
         state, model = self.state, self.state.model.tensors.get(task.group, {})
@@ -154,7 +148,7 @@ class Admission:
         facts["bytes"] = self._update_bytes(task, result, form)
         if isinstance(checked, Rejected):
             if result.client in task.clients:
-                state.count((result.client,), rejected=1)
+                state.ledger.count((result.client,), rejected=1)
             facts |= {"reason": checked.reason, "detail": checked.detail}
             self.state.journal.record("rejected", at, state.version, result.client, **facts)
             return
@@ -166,7 +160,7 @@ class Admission:
     def _check(self, task: OpenTask, result: ClientResult, form: Tensors) -> Tensors | Rejected:
         """The decoded update, or why it does not count."""
         state, spec = self.state, self.plan.experiment.rounds
-        if state.version >= self.plan.versions or state.stopped:
+        if state.has_last_version():
             return Rejected(reason="run over", detail="the last version is committed")
         if (result.client, task.base, task.group) in state.seen:
             return Rejected(reason="counted", detail=f"{result.client} has counted for version {task.base}")
@@ -201,7 +195,7 @@ class Admission:
 
     def _record_loss(self, task: OpenTask, client: str, at: float, reason: str) -> None:
         if task.kind == "train":
-            self.state.count((client,), lost=1)
+            self.state.ledger.count((client,), lost=1)
         record_lost(self.state, task, at, reason, [client])
 
     def _check_start(self, task: OpenTask, client: str, reason: str) -> None:

@@ -7,6 +7,7 @@ from collections.abc import Mapping
 from dataclasses import replace
 
 from quorate.orchestrator.engine.admission import Admission
+from quorate.orchestrator.engine.protected_rounds import ProtectedRounds
 from quorate.orchestrator.engine.run_state import RunState
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.storage.commits import Commits
@@ -22,15 +23,22 @@ from quorate.workers.training import one_thread
 class Aggregation:
     """Runs the aggregator and the method's merge."""
 
-    def __init__(self, plan: Plan, commits: Commits, state: RunState, admission: Admission) -> None:
+    def __init__(
+        self,
+        plan: Plan,
+        commits: Commits,
+        state: RunState,
+        admission: Admission,
+        protected: ProtectedRounds | None = None,
+    ) -> None:
         self.plan, self.commits, self.state, self.admission = plan, commits, state, admission
-        self.spec = plan.experiment.rounds
+        self.spec, self.protected = plan.experiment.rounds, protected
         keep_freed_memory()
 
     @one_thread()
     def merge(self, counted: list[Accepted]) -> State:
         """The next model from the counted updates, which are added in the order given. Raises AggregationError."""
-        protected, version = self.admission.protected, self.state.version + 1
+        protected, version = self.protected, self.state.version + 1
         merged = protected.merge(counted, self.admission.tensors) if protected else self._fold(counted)
         if not all(is_finite(t) for tensors in merged.tensors.values() for t in tensors.values()):
             raise AggregationError(f"version {version} is not finite", hint="lower rounds.server_lr")

@@ -96,7 +96,7 @@ class Attendance:
     def _needs(self, absent: Collection[str]) -> bool:
         """Whether a round, or the last evaluation, stays below its floor without these sites."""
         state = self.state
-        if state.version < self.plan.versions and not state.stopped:
+        if not state.has_last_version():
             return any(self._round_needs(absent, group) for group in state.groups_in_turn())
         evaluating = {t.site for t in state.open.values() if t.kind == "evaluate" and t.base == state.version}
         present = [site for site in state.roster.sites.values() if site not in absent and site not in state.refused]
@@ -108,7 +108,7 @@ class Attendance:
         progress, floor = state.progress(group), state.round_numbers(group).floor
         if not self._trains(absent, group) or (progress.accepted >= floor and not progress.clients_needed):
             return False
-        able = (client for client in state.willing_clients(group) if not state.is_exhausted(client))
+        able = (client for client in state.willing_clients(group) if not state.ledger.is_exhausted(client))
         present = {client for client in able if state.roster.sites[client] not in absent} | state.accepted_clients()
         return (
             len(present) < max(floor, state.fewest_clients(group)) or state.rounds[group].retries >= self.spec.retries

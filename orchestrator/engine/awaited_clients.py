@@ -23,7 +23,9 @@ def at_start(tasks: Iterable[OpenTask], now: float, until: float) -> Event | Non
 
 
 def in_round(state: RunState, now: float) -> Event | None:
-    """The clients that train for the open round, or who evaluates the last version; None if there are none."""
+    """The sites of a pause, the clients that train for the open round, or who evaluates; None if there are none."""
+    if paused := in_pause(state, now):
+        return paused
     asked = [task for task in state.open.values() if task.kind == "train" and not state.lag(task)]
     if asked:
         clients = sorted({client for task in asked for client in task.clients})

@@ -14,6 +14,7 @@ from quorate.orchestrator.engine.events import (
     site_warnings,
 )
 from quorate.orchestrator.engine.increments import warn_of_latecomers
+from quorate.orchestrator.engine.protected_rounds import ProtectedRounds
 from quorate.orchestrator.engine.publisher import Publisher
 from quorate.orchestrator.engine.refinement import Refinement
 from quorate.orchestrator.engine.run_state import RunState
@@ -54,12 +55,13 @@ class DecisionLog:
         versions: Versions,
         refinement: Refinement,
         *,
+        protected: ProtectedRounds | None,
         instant: bool,
         after_commit: Callable[[], None],
     ) -> None:
         self.runtime, self.state, self.publisher = runtime, state, publisher
-        self.versions, self.refinement = versions, refinement
-        self.instant, self.after_commit = instant, after_commit
+        self.versions, self.refinement, self.protected = versions, refinement, protected
+        self.plan, self.instant, self.after_commit = versions.plan, instant, after_commit
 
     # --- deciding
 
@@ -116,11 +118,9 @@ class DecisionLog:
 
     def _publish(self, task: OpenTask) -> bool:
         model = None if task.kind == "describe" else self.state.model_blobs[task.base][task.group]
-        protected = self.versions.admission.protected
-        is_last = task.base == self.versions.plan.versions or bool(self.state.stopped)
-        return self.publisher.send(
-            task, self.state.commit.setting, model, protected.protection() if protected else None, is_last=is_last
-        )
+        protection = self.protected.protection() if self.protected else None
+        is_last = task.base == self.state.version and self.state.has_last_version()
+        return self.publisher.send(task, self.state.commit.setting, model, protection, is_last=is_last)
 
     # --- applying
 
@@ -162,7 +162,7 @@ class DecisionLog:
                     state.invite(site, at)
                 state.journal.record("invited", at, state.version, sites=list(decision.sites))
             case Paused():
-                state.begin_pause(decision.sites, at, self.versions.plan.experiment.pause_s)
+                state.begin_pause(decision.sites, at, self.plan.experiment.pause_s)
                 state.journal.record("paused", at, state.version, sites=list(decision.sites), reason=decision.reason)
             case Postponed():
                 record_postponed(state, state.journal, decision, at)
@@ -178,8 +178,8 @@ class DecisionLog:
         if state.was_asked(decision) or any(state.knows(task.task_id) for task in decision.tasks):
             return  # a stream whose answer was lost may hold an entry twice
         state.add_tasks(decision, at, instant=self.instant)
-        if any(task.kind == "evaluate" for task in decision.tasks):
-            self.versions.nominate()
+        if any(task.kind == "evaluate" for task in decision.tasks) and not self.plan.experiment.privacy:
+            state.nominate()  # a privacy budget does not cover the choice of the best version
         for task in decision.tasks:
             size = state.model_blobs[task.base][task.group].size
             facts = {"task": task.task_id, "base": task.base, "group": task.group, "bytes": size}
@@ -208,11 +208,11 @@ class DecisionLog:
             return
         state.add_site(decision.description)
         self.versions.introduce_clients()
-        named = adapters(self.versions.plan.method, decision.description.clients)
+        named = adapters(self.plan.method, decision.description.clients)
         facts = site_facts(decision.site, decision.description) | named
         self.state.journal.record("joined", at, state.version, **facts)
         warn_of_latecomers(state, decision.description.clients, at)
-        for reason in site_warnings(self.versions.plan, decision.description):
+        for reason in site_warnings(self.plan, decision.description):
             self.state.journal.record("warned", at, state.version, reason=reason)
 
     def _commit(self, closed: Closed, at: float, refined: State | None = None) -> None:

@@ -7,8 +7,12 @@ is alive but does not answer is given up at its deadline instead (`Dispatcher.se
 from collections.abc import Iterable
 
 from quorate.infra.bus import Bus
+from quorate.infra.clock import VirtualClock
 from quorate.infra.state import StateStore, site_beat
+from quorate.infra.stream import START
+from quorate.orchestrator.engine.task_state import TaskState
 from quorate.orchestrator.simulation.simulator import Simulator
+from quorate.orchestrator.storage.lease import Lease
 from quorate.schemas.messages import attempt_id
 from quorate.schemas.run_records import OpenTask
 
@@ -44,6 +48,30 @@ class LivenessMonitor:
         self.last_attempts: Attempts = {}
         self.last_taken: dict[str | None, float] = {}  # by site: when the newest task was asked that has left its queue
         self.checks_missing: dict[str, int] = {}
+
+    def renew(self, tasks: TaskState, lease: Lease) -> None:
+        """Renew the lease, and start over if the store was emptied. Raises LeaseLost, Cancelled."""
+        if not lease.renew(tasks.version):
+            self.start_over(tasks)
+
+    def start_over(self, tasks: TaskState) -> None:
+        """Have all tasks sent again, and the stream read from its start: both may have been emptied with the store.
+
+        A stream in a file continues where it was.
+        """
+        self.reset()
+        tasks.mark_all_unsent()
+        tasks.cursor = tasks.cursor if self.is_virtual else START
+
+    def check_health(self, tasks: TaskState, lease: Lease) -> tuple[list[OpenTask], list[tuple[OpenTask, str]]]:
+        """Renew the lease, and `check` the unanswered tasks. Workers in this process have no heartbeats."""
+        self.renew(tasks, lease)
+        return ([], []) if self.is_virtual else self.check(tasks.unanswered(), self.bus.clock.now())
+
+    @property
+    def is_virtual(self) -> bool:
+        """Whether the tasks run in this process."""
+        return isinstance(self.bus.clock, VirtualClock)
 
     def check(self, tasks: Iterable[OpenTask], now: float) -> tuple[list[OpenTask], list[tuple[OpenTask, str]]]:
         """Of these unanswered tasks, those that have started since the last check, and those to send again with why."""

@@ -12,13 +12,14 @@ from math import inf
 
 from quorate.infra.clock import VirtualClock
 from quorate.infra.runtime import Runtime
-from quorate.infra.stream import START, Entry
+from quorate.infra.stream import Entry
 from quorate.orchestrator.engine import awaited_clients, round_rule, validation
 from quorate.orchestrator.engine.admission import Admission
 from quorate.orchestrator.engine.aggregation import Aggregation
 from quorate.orchestrator.engine.attendance import Attendance
 from quorate.orchestrator.engine.decision_log import DecisionLog
 from quorate.orchestrator.engine.dispatch import Dispatcher
+from quorate.orchestrator.engine.ledger import Ledger
 from quorate.orchestrator.engine.liveness import LivenessMonitor
 from quorate.orchestrator.engine.protected_rounds import ProtectedRounds
 from quorate.orchestrator.engine.publisher import Publisher
@@ -29,6 +30,7 @@ from quorate.orchestrator.engine.run_state import RunState
 from quorate.orchestrator.engine.scheduler import Scheduler
 from quorate.orchestrator.engine.versions import Versions
 from quorate.orchestrator.experiment.plan import Plan
+from quorate.orchestrator.experiment.preflight import needs_all_sites
 from quorate.orchestrator.simulation.simulator import Simulator
 from quorate.orchestrator.storage.commits import Commits
 from quorate.orchestrator.storage.journal import Journal
@@ -49,16 +51,20 @@ class Loop:
         self.virtual = isinstance(self.clock, VirtualClock)
         self.simulator = simulator = Simulator.of(plan, virtual=self.virtual)
         self.journal = Journal(watch)
-        self.state = state = RunState(self.spec, least=plan.least, journal=self.journal)
+        self.state = state = RunState(
+            self.spec, least=plan.least, trains=plan.method.traits.trains, journal=self.journal,
+            ledger=Ledger(plan.privacy_budget.participations if plan.privacy_budget else None),
+            once_per_version=plan.experiment.is_protected, joint_start=needs_all_sites(plan),
+        )  # fmt: skip
         self.protected = ProtectedRounds(plan, state, runtime, lease) if plan.experiment.is_protected else None
         self.admission = Admission(plan, commits, state, simulator, self.protected)
-        aggregation = Aggregation(plan, commits, state, self.admission)
-        self.versions = Versions(plan, commits, state, self.admission, aggregation)
+        aggregation = Aggregation(plan, commits, state, self.admission, self.protected)
+        self.versions = Versions(plan, commits, state, self.admission, aggregation, protected=self.protected)
         self.refinement = Refinement(plan, runtime.blobs, state, aggregation, instant=self.virtual)
         self.publisher = Publisher(self.run, plan.experiment, runtime.blobs, runtime.bus)
         self.decisions = DecisionLog(
             runtime, state, self.publisher, self.versions, self.refinement,
-            instant=self.virtual, after_commit=self._clean_up,
+            protected=self.protected, instant=self.virtual, after_commit=self._clean_up,
         )  # fmt: skip
         self.scheduler = Scheduler(plan, state, self.decisions, self.clock, simulator)
         self.attendance = Attendance(plan, state, self.decisions)
@@ -95,7 +101,7 @@ class Loop:
 
     def _step(self) -> bool:
         self.scheduler.evaluate()
-        if self.state.version < self.plan.versions and not self.state.stopped:
+        if not self.state.has_last_version():
             self.drain()
             self._take_turn()
         elif any(task.kind == "evaluate" for task in self.state.open.values()):
@@ -116,12 +122,12 @@ class Loop:
         read = partial(self.runtime.stream.read, self.run, until=self.clock.now())
         cursor = self.state.cursor
         if not (has_end(read, cursor) if self.virtual else self.runtime.state.load(self.run) is not None):
-            self._start_over()
+            self.liveness.start_over(self.state)
         for entry in in_order_of_decisions(read, self.state.cursor):
             self.clock.catch_up(entry.at)
             self._take(entry, replaying=True)
             if self.lease.renewal_due():
-                self._renew_lease()
+                self.liveness.renew(self.state, self.lease)
         self.dispatcher.settle(self.clock.now())
         self.dispatcher.decide_replayed()
         self.attendance.invite(again=self.invite_again)
@@ -140,16 +146,7 @@ class Loop:
             is_whole = self.lease.renew(last.version)
             self.load(last)
             if not is_whole:
-                self._start_over()
-
-    def _start_over(self) -> None:
-        """Send everything again and read the stream from its start, because the store was emptied.
-
-        The bus and the stream may have been emptied with it. A stream in a file continues where it was.
-        """
-        self.state.mark_all_unsent()
-        self.liveness.reset()
-        self.state.cursor = self.state.cursor if self.virtual else START
+                self.liveness.start_over(self.state)
 
     # --- one turn
 
@@ -183,7 +180,7 @@ class Loop:
 
     def _give_up(self, group: str) -> None:
         """End a run whose round stays below the floor. Raises QuorumError, unless spent budgets explain it."""
-        spent = set(filter(self.state.is_exhausted, self.state.roster.sites))
+        spent = set(filter(self.state.ledger.is_exhausted, self.state.roster.sites))
         if not spent or len(spent | self.state.accepted_clients()) < self.spec.floor:
             raise self.scheduler.failed(group)
         self._stop(f"{len(spent)} clients have spent their privacy budget, and too few of the others answer")
@@ -251,29 +248,23 @@ class Loop:
         self.dispatcher.dispatch(entry, replaying=replaying)
 
     def _check_health(self) -> None:
-        """Renew the lease, send what the bus did not take, and check which workers are alive."""
-        self._renew_lease()
-        self.decisions.send(self.state.unsent(self.clock.now()))
-        if self.virtual:
-            return
-        now = self.clock.now()
-        started, lost = self.liveness.check(self.state.unanswered(), now)
+        """Renew the lease, check which workers are alive, and send what the bus did not take."""
+        (started, lost), now = self.liveness.check_health(self.state, self.lease), self.clock.now()
+        self.decisions.send(self.state.unsent(now))
         if started:
             self.decisions.decide(Started(version=self.state.version, task_ids=tuple(task.task_id for task in started)))
         for task, reason in lost:
             self.attendance.ask_again(task, reason, now)
-        self.journal.announce(awaited_clients.in_pause(self.state, now) or awaited_clients.in_round(self.state, now))
+        if not self.virtual:
+            self.journal.announce(awaited_clients.in_round(self.state, now))
 
     # --- housekeeping
 
     def _clean_up(self) -> None:
         """Delete what is no longer needed now that a version is committed. Raises LeaseLost."""
         cursor = self.state.cursor  # renewing the lease may set it back
-        self._renew_lease()
-        self.versions.delete_unneeded()
+        self.liveness.renew(self.state, self.lease)
+        self.state.garbage.collect(self.commits.blobs, self.state.commit)
+        self.admission.forget()
         self.publisher.delete_documents(lambda id_: id_ not in self.state.open and id_ not in self.state.expired)
         self.runtime.stream.trim(self.run, cursor)
-
-    def _renew_lease(self) -> None:
-        if not self.lease.renew(self.state.version):
-            self._start_over()

@@ -39,7 +39,7 @@ MAX_ROUNDING = 0.1
 
 
 class ProtectedRounds:
-    """Connects the mechanism and the budget with the state of a run, and limits whom that state lets take part."""
+    """Connects the mechanism and the budget with the state of a run."""
 
     def __init__(self, plan: Plan, state: RunState, runtime: Runtime, lease: Lease) -> None:
         self.plan, self.state, self.lease, self.clock = plan, state, lease, runtime.bus.clock
@@ -48,8 +48,6 @@ class ProtectedRounds:
         self.codec: Codec = MaskedCodec() if masked else plan.codec
         self.dtype = torch.int32 if masked else torch.float32
         self.blobs, self.skipped = runtime.blobs, 0
-        state.once_per_version, state.joint_start = True, bool(plan.method.traits.once)
-        state.max_updates = self.budget.participations if self.budget else None
 
     def protection(self) -> Protection:
         """What training tasks tell their clients now."""
@@ -57,9 +55,9 @@ class ProtectedRounds:
 
     def admit(self, result: ClientResult, task: OpenTask, form: Tensors) -> Tensors | Rejected:
         """What the client has sent, or why it does not count. Raises BlobError, StoreError."""
-        client = result.client
-        if self.state.is_exhausted(client):
-            return Rejected(reason="privacy budget", detail=f"{client} has taken part {self.state.max_updates} times")
+        client, ledger = result.client, self.state.ledger
+        if ledger.is_exhausted(client):
+            return Rejected(reason="privacy budget", detail=f"{client} has taken part {ledger.max_updates} times")
         if client in self.state.accepted_clients():
             return Rejected(reason="counted", detail=f"{client} has an update in this version")
         if result.weight != 1:
@@ -122,10 +120,9 @@ class ProtectedRounds:
         state, members = self.state, {a.client: a.update.sha256 for a in counted}
         key = keys.sum_members(self.lease.run, state.version + 1)
         put_once(self.blobs, key, canonical(members))
-        state.to_delete.add(key)
+        state.garbage.mark([key])
         first: dict[str, str] = json.loads(self.blobs.read(key, limit=LARGEST))
-        for client in first.keys() - members.keys():
-            state.revealed[client] = state.revealed.get(client, 0) + 1
+        state.ledger.reveal(first.keys() - members.keys())
         if first != members:
             raise MaskRefused("another sum was unmasked for it before a crash")
 
@@ -144,7 +141,7 @@ class ProtectedRounds:
     def why_stop(self) -> str:
         """Why there can be no further version; else empty."""
         state, clients = self.state, self.state.roster.sites
-        spent = set(filter(state.is_exhausted, clients)) - state.accepted_clients()
+        spent = set(filter(state.ledger.is_exhausted, clients)) - state.accepted_clients()
         if not spent or len(clients) - len(spent) >= state.least:
             return ""
         return f"{len(spent)} of {len(clients)} clients have spent their privacy budget"
@@ -156,7 +153,7 @@ class ProtectedRounds:
         """
         if self.budget is None:
             return {}
-        most = max(map(self.state.participations, self.state.roster.sites))
+        most = max(map(self.state.ledger.participations, self.state.roster.sites))
         if self.mechanism.is_per_unit:
             most = max(most, min(self.state.version + 1, self.budget.participations))
         return {"privacy": self.budget.spent(most, self.protection().clip).model_dump()}

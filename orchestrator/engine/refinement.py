@@ -112,7 +112,7 @@ class Refinement:
         state.expired.pop(refining.task_id, None)
         state.end_refinement(group, at)
         outputs = [keys.start(state.commit.run, refining.task_id, n) for n in range(1, ATTEMPTS + 1)]
-        state.to_delete |= {*outputs, refining.merged.key}
+        state.garbage.mark([*outputs, refining.merged.key])
         facts = {"group": group, "model": model is not None, "reason": decision.refused}
         self.state.journal.record("refined", at, closed.version + 1, **facts)
         del self.merged[group]

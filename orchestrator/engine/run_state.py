@@ -3,20 +3,21 @@
 The same calls in the same order give the same state, in a first run and in a replay. No I/O, no clock.
 """
 
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection
 from dataclasses import dataclass, field
 from typing import Any
 
 from quorate.infra.clock import TimerQueue
-from quorate.infra.stream import START
 from quorate.orchestrator.engine import groups, validation
+from quorate.orchestrator.engine.ledger import Ledger
 from quorate.orchestrator.engine.round_rule import Progress
 from quorate.orchestrator.engine.task_state import TaskState
+from quorate.orchestrator.storage.cleanup import Garbage
 from quorate.orchestrator.storage.journal import Journal
 from quorate.schemas.decisions import Asked, Closed
 from quorate.schemas.errors import AggregationError
 from quorate.schemas.messages import ALL, BlobRef, ClientResult, Description
-from quorate.schemas.run_records import Accepted, Commit, LedgerEntry, OpenTask, Round, Validation
+from quorate.schemas.run_records import Accepted, Candidate, Commit, OpenTask, Round, Validation
 from quorate.workers.method import State
 
 
@@ -25,35 +26,30 @@ class RunState(TaskState):
     """Everything that decisions depend on. The loop creates it once, and every part of the engine holds it.
 
     least: fewest clients whose updates the aggregator can work with.
-    max_updates: the most accepted updates of a client in the run. once_per_version: and at most one in each version.
+    once_per_version: a client has at most one update in each version. trains: the method makes versions after 0.
     joint_start: version 1 waits for all clients, as long as it has retries, and only its clients go on (`increments`).
     commit: the last one; its descriptions also name the sites that have joined since.
-    cursor: the last entry of the stream that was taken in.
     model: the tensors of the open version. model_blobs: where the models lie that tasks may start from, by version and
     group. latest: the last counted update of each client, for aggregators and methods that need it.
-    to_delete: keys of objects that go with the first commit that does not refer to them.
     stopped: why the run ends at the current version, before its last one; else empty.
     journal: the events since the last commit.
     """
 
     accepted: dict[tuple[str, str], Accepted] = field(default_factory=dict)
     seen: set[tuple[str, int, str]] = field(default_factory=set)
-    ledger: dict[str, LedgerEntry] = field(default_factory=dict)
+    ledger: Ledger = field(default_factory=Ledger)
     private: dict[str, BlobRef] = field(default_factory=dict)
-    staleness: dict[int, int] = field(default_factory=dict)
     validation: Validation = field(default_factory=Validation)
-    revealed: dict[str, int] = field(default_factory=dict)
     stopped: str = ""
     least: int = 1
-    max_updates: int | None = None
+    trains: bool = True
     once_per_version: bool = False
     joint_start: bool = False
     commit: Commit = field(init=False, repr=False, compare=False)
-    cursor: str = field(default=START, compare=False)
     model: State = field(default_factory=lambda: State({}), repr=False, compare=False)
     model_blobs: dict[int, dict[str, BlobRef]] = field(default_factory=dict, compare=False)
     latest: dict[str, Accepted] = field(default_factory=dict, compare=False)
-    to_delete: set[str] = field(default_factory=set, compare=False)
+    garbage: Garbage = field(default_factory=Garbage, compare=False)
     journal: Journal = field(default_factory=lambda: Journal(lambda _: None), repr=False, compare=False)
 
     def load(self, commit: Commit, model: State) -> None:
@@ -62,10 +58,9 @@ class RunState(TaskState):
         fresh = Round(bases=bases, since=commit.at, opened_at=commit.at)
         models = commit.models.get(commit.version, {ALL: None})
         self.commit, self.cursor, self.model = commit, commit.cursor, model
-        self.model_blobs, self.latest, self.to_delete = dict(commit.models), dict(commit.table), set()
+        self.model_blobs, self.latest, self.garbage = dict(commit.models), dict(commit.table), Garbage()
         self.version, self.seq, self.validation, self.stopped = commit.version, commit.seq, commit.validation, ""
-        self.revealed, self.refused, self.pause = dict(commit.revealed), dict(commit.refused), None
-        self.excuses = {}
+        self.private, self.refused, self.pause, self.excuses = dict(commit.private), dict(commit.refused), None, {}
         self.closing = {refining.group: refining for refining in commit.refining}
         self.roster = groups.Roster.of(commit.descriptions, commit.assignment, models)
         self.rounds = {group: commit.rounds.get(group, fresh) for group in models}
@@ -74,20 +69,26 @@ class RunState(TaskState):
         self.held.update({h.manifest.task_id: h for h in commit.held})
         self.expired, self.finished = {task.task_id: task for task in commit.expired}, dict(commit.finished)
         self.accepted, self.seen = {(a.task_id, a.client): a for a in commit.accepted}, set(commit.seen)
-        self.ledger, self.private, self.staleness = dict(commit.ledger), dict(commit.private), dict(commit.staleness)
+        self.ledger = Ledger(
+            self.ledger.max_updates, dict(commit.ledger), dict(commit.staleness), dict(commit.revealed)
+        )
 
     def dump(self) -> dict[str, Any]:
         """The fields of a commit that hold tasks and clients, right after a version has opened."""
         return {
             "version": self.version, "seq": self.seq, "open": tuple(self.open.values()), "rounds": self.rounds,
             "expired": tuple(self.expired.values()), "held": tuple(self.held.values()), "finished": self.finished,
-            "seen": tuple(sorted(self.seen)), "ledger": self.ledger, "private": self.private,
-            "staleness": self.staleness, "accepted": tuple(self.accepted.values()),
-            "refining": tuple(self.closing.values()), "validation": self.judged(), "revealed": self.revealed,
-            "refused": self.refused,
+            "seen": tuple(sorted(self.seen)), "ledger": self.ledger.entries, "private": self.private,
+            "staleness": self.ledger.staleness, "revealed": self.ledger.revealed, "refused": self.refused,
+            "accepted": tuple(self.accepted.values()), "refining": tuple(self.closing.values()),
+            "validation": self.judged(),
         }  # fmt: skip
 
     # --- questions
+
+    def has_last_version(self) -> bool:
+        """Whether the current version ends the run."""
+        return self.version >= self.spec.versions or bool(self.stopped) or not self.trains
 
     def free_clients(self, group: str = ALL) -> list[str]:
         """Clients of the group that may be asked, sorted.
@@ -100,8 +101,8 @@ class RunState(TaskState):
         taken = {*self.training_clients(), *current.tried, *counted}
         if self.once_per_version:
             taken |= self.accepted_clients()
-        if self.max_updates:
-            taken.update(filter(self.is_exhausted, clients))
+        if self.ledger.max_updates:
+            taken.update(filter(self.ledger.is_exhausted, clients))
         return [client for client in clients if client not in taken]
 
     def willing_clients(self, group: str = ALL) -> list[str]:
@@ -128,15 +129,6 @@ class RunState(TaskState):
     def accepted_clients(self) -> set[str]:
         """Clients with an update that waits for its version."""
         return {client for _, client in self.accepted}
-
-    def participations(self, client: str) -> int:
-        """How many updates of a client were accepted in this run, or revealed in a sum without being committed."""
-        entry = self.ledger.get(client)
-        return (entry.accepted + entry.late if entry else 0) + self.revealed.get(client, 0)
-
-    def is_exhausted(self, client: str) -> bool:
-        """Whether no further update of this client may count."""
-        return self.max_updates is not None and self.participations(client) >= self.max_updates
 
     def progress(self, group: str = ALL) -> Progress:
         """The numbers that the round rule asks for."""
@@ -189,7 +181,7 @@ class RunState(TaskState):
             return  # evaluations are not numbered: they must not change what is drawn for training
         current, clients = self.rounds[decision.group], tuple(c for task in decision.tasks for c in task.clients)
         self.seq += len(decision.tasks)
-        self.count(clients, asked=1)
+        self.ledger.count(clients, asked=1)
         more = {
             "batches": current.batches + 1,
             "asked": current.asked + len(clients),
@@ -199,6 +191,17 @@ class RunState(TaskState):
         if clients and not current.tried and (waited or not instant):  # or the loop was storing a large model
             more["opened_at"] = at
         self.rounds[decision.group] = current.model_copy(update=more)
+
+    def nominate(self) -> None:
+        """Keep the current version until its evaluation shows whether it is the best."""
+        models, assignment = self.model_blobs[self.version], dict(self.model.assignment)
+        candidate = Candidate(version=self.version, models=models, assignment=assignment)
+        self.validation = validation.begin(self.validation, candidate)
+
+    def adopt(self, commit: Commit) -> None:
+        """Go on from the commit that was just made of this state."""
+        self.commit, self.validation = commit, commit.validation
+        self.journal.events.clear()  # they are in the commit now, whatever happens next
 
     def was_asked(self, decision: Asked) -> bool:
         """Whether this decision was applied before: the stream may hold it twice."""
@@ -211,7 +214,7 @@ class RunState(TaskState):
         if task is not None:
             self.expired[task_id] = task
             if task.kind == "train":
-                self.count(task.clients, lost=1)
+                self.ledger.count(task.clients, lost=1)
         return task
 
     def retry(self, at: float, group: str = ALL) -> None:
@@ -228,7 +231,7 @@ class RunState(TaskState):
         self.accepted = {key: a for key, a in self.accepted.items() if key not in keys}
         for a in self.accepted.values():
             if a.group == decision.group and not self.lag(a):
-                self.count((a.client,), accepted=-1, late=1)
+                self.ledger.count((a.client,), accepted=-1, late=1)
         return counted
 
     def counted_updates(self, decision: Closed) -> list[Accepted]:
@@ -272,7 +275,7 @@ class RunState(TaskState):
         kept = {g: groups.rebased(r, version, depth) if g in changed else r for g, r in before.items() if g in existing}
         gone = [a for a in self.accepted.values() if a.group not in existing]
         for a in gone:
-            self.count((a.client,), rejected=1, **({"late": -1} if self.lag(a) else {"accepted": -1}))
+            self.ledger.count((a.client,), rejected=1, **({"late": -1} if self.lag(a) else {"accepted": -1}))
         self.accepted = {key: a for key, a in self.accepted.items() if a.group in existing}
         self.rounds, self.roster = kept | new, roster
         return gone
@@ -281,7 +284,7 @@ class RunState(TaskState):
         """Remove and return the first updates that a closing has left over, with their private states."""
         revoked, self.accepted = list(self.accepted.values()), {}
         for a in revoked:
-            self.count((a.client,), rejected=1, late=-1)
+            self.ledger.count((a.client,), rejected=1, late=-1)
             del self.private[a.client]
         return revoked
 
@@ -305,7 +308,14 @@ class RunState(TaskState):
         self.open.pop(task.task_id, None)
         self.finished[task.task_id] = task.base
         if was_lost and task.kind == "train":
-            self.count(task.clients, lost=-1)
+            self.ledger.count(task.clients, lost=-1)
+
+    def add_validation(self, task: OpenTask, result: ClientResult, score: str) -> None:
+        """Count a client's evaluation in the search for the best version."""
+        if (accuracy := result.metrics.get("validation")) is not None:
+            self.validation = validation.add(self.validation, task.base, task.site or "", accuracy)
+        if score != "accuracy" and (counts := result.validation_predictions):
+            self.validation = validation.add_predictions(self.validation, task.base, task.site or "", counts, score)
 
     def accept(self, task: OpenTask, result: ClientResult, at: float) -> Accepted:
         """Count an admitted update in the open round, and advance the client's private state."""
@@ -320,20 +330,5 @@ class RunState(TaskState):
         self.seen.add((result.client, task.base, task.group))
         if result.private is not None and self.private.get(result.client) == task.private.get(result.client):
             self.private[result.client] = result.private  # a late answer to an older state must not undo it
-        self.count((result.client,), **({"late": 1} if self.lag(task) else {"accepted": 1}))
+        self.ledger.count((result.client,), **({"late": 1} if self.lag(task) else {"accepted": 1}))
         return accepted
-
-    def add_weights(self, weights: Mapping[str, float], lags: Mapping[int, int]) -> None:
-        """Add the discounted weights of each client, and how many counted updates had which lag."""
-        for client, weight in weights.items():
-            entry = self.ledger[client]
-            self.ledger[client] = entry.model_copy(update={"weight": entry.weight + weight})
-        for lag, count in lags.items():
-            self.staleness[lag] = self.staleness.get(lag, 0) + count
-
-    def count(self, clients: Iterable[str], **changes: int) -> None:
-        """Change the numbers of these clients in the ledger, e.g. `rejected=1`."""
-        for client in clients:
-            entry = self.ledger.get(client, LedgerEntry())
-            new = {name: getattr(entry, name) + change for name, change in changes.items()}
-            self.ledger[client] = entry.model_copy(update=new)

@@ -67,7 +67,7 @@ class Scheduler:
         """
         wanted = (self.state.version, len(self.state.commit.descriptions))  # a late site is evaluated too
         is_due = self._evaluates(self.state.version)
-        if wanted == self.evaluated or not (is_due or (self.plan.experiment.sites and self._is_last())):
+        if wanted == self.evaluated or not (is_due or (self.plan.experiment.sites and self.state.has_last_version())):
             return
         self.evaluated = wanted
         tasks = evaluation_tasks(self.state, self.state.commit, self.clock.now())
@@ -79,7 +79,7 @@ class Scheduler:
     def failed(self, group: str) -> QuorumError:
         """The error for a round with too few updates: what was needed, who was asked, and what became of it."""
         spec, version, run = self.state.round_numbers(group), self.state.version + 1, self.state.commit.run
-        ledger = {c: entry for c, entry in sorted(self.state.ledger.items()) if self.state.group_of(c) == group}
+        ledger = {c: entry for c, entry in sorted(self.state.ledger.entries.items()) if self.state.group_of(c) == group}
         asked = [f"{client} ({_outcomes(entry)})" for client, entry in ledger.items()]
         more = f" and {len(asked) - NAMED} more" if len(asked) > NAMED else ""
         why = self._why(ledger)
@@ -103,11 +103,8 @@ class Scheduler:
         return f"; the reason most often given: {reasons.most_common(1)[0][0][:300]}" if reasons else ""
 
     def _evaluates(self, version: int) -> bool:
-        spec = self.plan.experiment.evaluate
-        return version == 0 or (self._is_last() and spec.final) or bool(spec.every and version % spec.every == 0)
-
-    def _is_last(self) -> bool:
-        return self.state.version == self.plan.versions or bool(self.state.stopped)
+        spec, last = self.plan.experiment.evaluate, self.state.has_last_version()
+        return version == 0 or (last and spec.final) or bool(spec.every and version % spec.every == 0)
 
     def _away(self) -> dict[str, float]:
         return self.simulator.away(self.state.roster.sites, self.clock.now())

@@ -5,7 +5,6 @@ from collections.abc import Callable, Collection
 from functools import cached_property
 
 from quorate.infra.runtime import Runtime
-from quorate.infra.stream import START
 from quorate.orchestrator.engine import awaited_clients
 from quorate.orchestrator.engine.events import read, record_postponed
 from quorate.orchestrator.engine.liveness import LivenessMonitor
@@ -32,7 +31,6 @@ class StartupTasks(TaskState):
 
     answers: the manifest of each task by id, or why a worker says that it cannot be done.
     given_up: why the expired tasks have failed in every attempt. failures: when each task of a site has failed.
-    cursor: the last entry of the stream that was taken in.
     """
 
     def __init__(self, plan: Plan, runtime: Runtime, lease: Lease, liveness: LivenessMonitor, journal: Journal) -> None:
@@ -40,7 +38,6 @@ class StartupTasks(TaskState):
         self.plan, self.runtime, self.lease, self.liveness, self.journal = plan, runtime, lease, liveness, journal
         self.run, self.clock, self.start_s = lease.run, runtime.bus.clock, plan.experiment.start_s
         self.publisher = Publisher(self.run, plan.experiment, runtime.blobs, runtime.bus)
-        self.cursor = START
         self.failures: defaultdict[str, list[float]] = defaultdict(list)
 
     def ask(
@@ -108,13 +105,7 @@ class StartupTasks(TaskState):
         return Protection(public_key=key_holder_client.connect(self.runtime.key_holder).public_key())
 
     def _check_health(self, now: float) -> None:
-        """Renew the lease and check which workers are alive. If the store was emptied, everything is sent again."""
-        if not self.lease.renew(0):
-            self.liveness.reset()
-            self.mark_all_unsent()
-            self.cursor = START
-            return
-        started, lost = self.liveness.check(self.unanswered(), now)
+        started, lost = self.liveness.check_health(self, self.lease)
         for task in started:
             self.mark_started(task.task_id, now)
         for task, reason in lost:

@@ -9,6 +9,7 @@ from math import inf
 from typing import Any
 
 from quorate.infra.clock import TimerQueue
+from quorate.infra.stream import START
 from quorate.orchestrator.engine import groups
 from quorate.orchestrator.engine.round_rule import share
 from quorate.orchestrator.storage.journal import Journal
@@ -38,6 +39,7 @@ class TaskState:
     closing: the groups whose rounds are closed and whose merged models workers refine, the first closed first. Their
     updates are held meanwhile.
     excuses: why open tasks were postponed. refused: why sites do not take part.
+    cursor: the last entry of the stream that was taken in.
     """
 
     spec: Rounds
@@ -45,6 +47,7 @@ class TaskState:
     rounds: dict[str, Round] = field(default_factory=lambda: {ALL: Round()})
     roster: groups.Roster = field(default_factory=groups.Roster)
     seq: int = 0
+    cursor: str = field(default=START, compare=False)
     open: TimerQueue[OpenTask] = field(init=False)
     expired: dict[str, OpenTask] = field(default_factory=dict)
     held: TimerQueue[Held] = field(init=False)

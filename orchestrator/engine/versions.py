@@ -6,20 +6,21 @@ Decides neither when a round closes nor what it counts (engine.round_rule, engin
 import time
 from collections import Counter
 
-from quorate.orchestrator.engine import increments, validation
+from quorate.orchestrator.engine import increments
 from quorate.orchestrator.engine.admission import Admission
 from quorate.orchestrator.engine.aggregation import Aggregation
 from quorate.orchestrator.engine.events import record_lost
 from quorate.orchestrator.engine.groups import Roster
+from quorate.orchestrator.engine.protected_rounds import ProtectedRounds
 from quorate.orchestrator.engine.round_rule import quorum_at
 from quorate.orchestrator.engine.run_state import RunState
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.storage import keys
-from quorate.orchestrator.storage.cleanup import discard, referenced, temporary
+from quorate.orchestrator.storage.cleanup import temporary
 from quorate.orchestrator.storage.commits import KEEP_EVERY, Commits
 from quorate.schemas.decisions import Closed
-from quorate.schemas.messages import OWN, BlobRef
-from quorate.schemas.run_records import Accepted, Candidate, Commit
+from quorate.schemas.messages import BlobRef
+from quorate.schemas.run_records import Accepted, Commit
 from quorate.workers.method import State
 
 
@@ -33,10 +34,11 @@ class Versions:
         state: RunState,
         admission: Admission,
         aggregation: Aggregation,
+        *,
+        protected: ProtectedRounds | None = None,
     ) -> None:
-        self.plan, self.commits, self.state = plan, commits, state
-        self.admission, self.aggregation = admission, aggregation
-        self.spec = plan.experiment.rounds
+        self.plan, self.commits, self.state, self.spec = plan, commits, state, plan.experiment.rounds
+        self.admission, self.aggregation, self.protected = admission, aggregation, protected
 
     def load(self, commit: Commit) -> None:
         """Load the state of a commit. Raises BlobError."""
@@ -44,7 +46,7 @@ class Versions:
         server = self.commits.get_model(commit.server) if commit.server else {}
         self.state.load(commit, State(tensors=tensors, server=server, assignment=commit.assignment))
         self.plan.selector.load(commit.selector)
-        self.state.to_delete = temporary(commit)
+        self.state.garbage.mark(temporary(commit))
         self.introduce_clients()
         self.admission.forget()
         self.state.journal.events.clear()
@@ -82,29 +84,9 @@ class Versions:
             increments.warn_of_unheard(state, at)
         self._expire_stale_tasks(at)
         self._keep_models(stored)
-        state.commit = self.commits.write(self._snapshot(counted, closed, at))
-        state.validation = state.commit.validation
-        self.state.journal.events.clear()  # they are in the commit now, whatever happens next
+        state.adopt(self.commits.write(self._snapshot(counted, closed, at)))
         spent = {"fold_s": merged - began, "commit_s": time.perf_counter() - merged}
         self.state.journal.record("committed", at, state.version, **spent)
-
-    def nominate(self) -> None:
-        """Keep the current version until its evaluation shows whether it is the best.
-
-        Not with differential privacy, whose budget does not cover this choice.
-        """
-        state = self.state
-        if not self.plan.experiment.privacy:
-            models, assignment = state.model_blobs[state.version], dict(state.model.assignment)
-            candidate = Candidate(version=state.version, models=models, assignment=assignment)
-            state.validation = validation.begin(state.validation, candidate)
-
-    def delete_unneeded(self) -> None:
-        """Delete what neither a later version nor a task that may still be answered can refer to."""
-        state, needed = self.state, referenced(self.state.commit)
-        discard(self.commits.blobs, sorted(key for key in state.to_delete - needed if not key.startswith(OWN)))
-        state.to_delete = state.to_delete & needed | temporary(state.commit)
-        self.admission.forget()
 
     def _waited(self, closed: Closed, at: float) -> dict[str, float]:
         """How long the round was open, and how long until its quorum. A retry does not start it again."""
@@ -118,7 +100,7 @@ class Versions:
         was, now = (state.tensors.get(closed.group, {}) for state in (before, self.state.model))
         if (observe := self.plan.selector.observe) and was and set(was) == set(now):
             observe({a.client: self.admission.tensors(a) for a in counted}, {k: now[k] - was[k] for k in was})
-        asked = {client: entry.asked for client, entry in self.state.ledger.items()}
+        asked = {client: entry.asked for client, entry in self.state.ledger.entries.items()}
         self.plan.selector.learn(counted, self.state.waiting_times(closed, at), asked)
 
     def _store_models(self, before: State, closed: Closed) -> dict[str, BlobRef]:
@@ -143,13 +125,13 @@ class Versions:
         for a in (a for a in counted if a not in replaced):
             weights[a.client] = weights.get(a.client, 0.0) + a.weight * self.spec.staleness.of(state.lag(a))
         lags = Counter(state.lag(a) for a in counted)
-        state.add_weights(weights, lags)
+        state.ledger.add_weights(weights, lags)
         for a in state.accepted.values():  # it came while the round was being closed, so it counts in the next
             if a.group == closed.group:
                 late = {"task": a.task_id, "base": a.base, "group": a.group, "lag": state.lag(a) + 1, "bytes": 0}
                 self.state.journal.record("late", at, closed.version + 1, a.client, **late)
-        if self.admission.protected:
-            facts = facts | self.admission.protected.facts()
+        if self.protected:
+            facts = facts | self.protected.facts()
         if replaced:
             facts = {**facts, "replaced": [(a.client, a.base) for a in replaced]}
         self.state.journal.record(
@@ -163,7 +145,7 @@ class Versions:
             roster = Roster.of(state.commit.descriptions, state.model.assignment, stored)
         state.open_round(closed.version + 1, at, closed.group)
         for task_id in sorted(set(expired) - set(state.expired)):
-            state.to_delete.update(keys.task_uploads(self.commits.run, expired[task_id]))
+            state.garbage.mark(keys.task_uploads(self.commits.run, expired[task_id]))
         for a in state.regroup(roster, stored, changed - {closed.group}, at):
             facts = {"task": a.task_id, "base": a.base, "group": a.group, "bytes": 0, "reason": "moved"}
             self.state.journal.record("rejected", at, state.version, a.client, **facts, detail=f"{a.group} is gone")

@@ -56,7 +56,7 @@ def checked_plan(experiment: Experiment, environment: Settings) -> Plan:
 
 def needs_all_sites(plan: Plan) -> bool:
     """Whether only the clients of version 1 can ever train, because masks would not hide a later first update."""
-    return bool(plan.experiment.secure_aggregation and plan.method.traits.once)
+    return plan.experiment.is_protected and bool(plan.method.traits.once)
 
 
 def floor_warnings(plan: Plan) -> Iterator[str]:

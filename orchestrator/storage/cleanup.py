@@ -1,6 +1,7 @@
 """Deletes the objects of a run that nothing refers to any more: after each commit, and at the end of the run."""
 
 from collections.abc import Iterable
+from dataclasses import dataclass, field
 
 import structlog
 
@@ -46,6 +47,23 @@ def discard(blobs: BlobStore, keys: Iterable[str]) -> None:
         blobs.delete(*keys)
     except BlobError as e:
         log.warning("objects were not deleted, the sweep at the end will try again", error=e.message)
+
+
+@dataclass
+class Garbage:
+    """The keys of objects that go with the first commit that does not refer to them."""
+
+    marked: set[str] = field(default_factory=set)
+
+    def mark(self, keys: Iterable[str]) -> None:
+        """Note objects that may be deleted when nothing refers to them."""
+        self.marked.update(keys)
+
+    def collect(self, blobs: BlobStore, commit: Commit) -> None:
+        """Delete what neither a later version nor a task that may still be answered can refer to."""
+        needed = referenced(commit)
+        discard(blobs, sorted(key for key in self.marked - needed if not key.startswith(OWN)))
+        self.marked = self.marked & needed | temporary(commit)
 
 
 def sweep(commits: Commits, last: Commit | None) -> None:

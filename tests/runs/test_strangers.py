@@ -44,7 +44,7 @@ def test_he_answers_for_a_client_that_was_asked_and_is_believed_once(stage: Stag
     assert [(e.client, e.version) for e in _said(stage, "accepted")] == [("ann", 0)]
     assert [(e.facts["worker"]) for e in _said(stage, "answered")] == ["stranger"], "the journal names who answered"
     assert [e.facts["reason"] for e in _said(stage, "ignored")] == ["duplicate"]
-    assert loop.state.ledger["ann"].accepted == 1
+    assert loop.state.ledger.entries["ann"].accepted == 1
 
 
 def test_he_answers_for_nobody_else(stage: Stage) -> None:

@@ -92,8 +92,8 @@ def _sound(door: Door, state: RunState) -> Counter[str]:
     assert len(set(clients)) == len(clients)
     for a in state.accepted.values():
         assert a.update == door.uploaded[a.client] and MIN_WEIGHT <= a.weight <= MAX_WEIGHT and a.private is None
-    assert set(state.ledger) <= {"ann", "bob"}
-    assert all(s.accepted + s.rejected + s.lost <= s.asked == 1 for s in state.ledger.values())
+    assert set(state.ledger.entries) <= {"ann", "bob"}
+    assert all(s.accepted + s.rejected + s.lost <= s.asked == 1 for s in state.ledger.entries.values())
     for event in door.events:
         assert len(canonical(event)) < LONGEST_EVENT, event.event
         assert event.event != "evaluated" or 0 <= event.facts.get("accuracy", 0) <= 1

@@ -102,7 +102,7 @@ def test_a_client_whose_update_was_refused_is_asked_again_only_after_a_retry() -
     state = _state()
     (task,) = _ask(state, "ann")
     state.finish_task(task)
-    state.count(("ann",), rejected=1)
+    state.ledger.count(("ann",), rejected=1)
     assert "ann" not in state.free_clients()
     state.retry(3.0)
     assert "ann" in state.free_clients()
@@ -153,7 +153,7 @@ def test_an_evaluation_takes_nothing_from_the_budget_and_is_no_batch() -> None:
     state = _state()
     task = OpenTask(task_id="v0-evaluate-pool", kind="evaluate", base=0, clients=CLIENTS, asked_at=0.0)
     state.add_tasks(Asked(version=0, tasks=(task,)), 0.0, instant=False)
-    assert (state.budget(), state.progress().asked, state.progress().in_flight, state.ledger) == (4, 0, 0, {})
+    assert (state.budget(), state.progress().asked, state.progress().in_flight, state.ledger.entries) == (4, 0, 0, {})
     assert state.free_clients() == list(CLIENTS)
 
 
@@ -188,7 +188,7 @@ def test_a_new_attempt_waits_to_be_started_again() -> None:
     state.mark_resent(Resent(version=0, task_id=task.task_id, attempt=2, reason="worker gone"), 2.0)
     again = state.open[task.task_id]
     assert (again.attempt, again.started_at, again.sent, again.asked_at) == (2, None, False, 0.0)
-    assert state.ledger["ann"] == LedgerEntry(asked=1)  # an attempt is no new asking
+    assert state.ledger.entries["ann"] == LedgerEntry(asked=1)  # an attempt is no new asking
 
 
 def test_an_expired_task_frees_its_slot_and_is_lost_until_it_comes() -> None:
@@ -196,9 +196,9 @@ def test_an_expired_task_frees_its_slot_and_is_lost_until_it_comes() -> None:
     (task,) = _ask(state, "ann")
     assert state.expire(task.task_id) is not None
     assert state.budget() == 4
-    assert state.ledger["ann"] == LedgerEntry(asked=1, lost=1)
+    assert state.ledger.entries["ann"] == LedgerEntry(asked=1, lost=1)
     _accept(state, task)
-    assert state.ledger["ann"] == LedgerEntry(asked=1, accepted=1)
+    assert state.ledger.entries["ann"] == LedgerEntry(asked=1, accepted=1)
 
 
 def test_a_task_expires_once() -> None:
@@ -206,7 +206,7 @@ def test_a_task_expires_once() -> None:
     (task,) = _ask(state, "ann")
     state.expire(task.task_id)
     assert state.expire(task.task_id) is None
-    assert state.ledger["ann"].lost == 1
+    assert state.ledger.entries["ann"].lost == 1
 
 
 def test_an_expired_task_is_forgotten_when_its_answer_could_no_longer_count() -> None:
@@ -218,7 +218,7 @@ def test_an_expired_task_is_forgotten_when_its_answer_could_no_longer_count() ->
         found.append(state.find(_manifest(task)) is not None)
         _close(state)
     assert found == [True, True, False]  # lag 0, 1 and 2
-    assert state.ledger["ann"] == LedgerEntry(asked=1, lost=1)
+    assert state.ledger.entries["ann"] == LedgerEntry(asked=1, lost=1)
 
 
 def test_an_open_task_is_stale_when_its_answer_could_no_longer_count() -> None:
@@ -252,7 +252,7 @@ def test_an_update_counts_in_the_round_it_was_asked_in_or_late() -> None:
     _accept(state, early)
     _close(state)
     _accept(state, late)
-    assert state.ledger == {"ann": LedgerEntry(asked=1, accepted=1), "bob": LedgerEntry(asked=1, late=1)}
+    assert state.ledger.entries == {"ann": LedgerEntry(asked=1, accepted=1), "bob": LedgerEntry(asked=1, late=1)}
     assert [a.client for a in state.accepted.values()] == ["bob"]
 
 
@@ -262,7 +262,7 @@ def test_private_state_advances_with_acceptance_only() -> None:
     state.finish_task(first)
     state.accept(first, _result("ann", private=BLOB), 1.0)
     state.finish_task(second)
-    state.count(("bob",), rejected=1)
+    state.ledger.count(("bob",), rejected=1)
     assert state.private == {"ann": BLOB}
 
 
@@ -299,10 +299,10 @@ def test_a_version_is_closed_without_those_asked_in_it_who_have_not_answered() -
 def test_weights_and_lags_add_up() -> None:
     state = _state()
     _ask(state, "ann", "bob")
-    state.add_weights({"ann": 3.0, "bob": 1.5}, {0: 1, 2: 1})
-    state.add_weights({"ann": 2.0}, {0: 1})
-    assert (state.ledger["ann"].weight, state.ledger["bob"].weight) == (5.0, 1.5)
-    assert state.staleness == {0: 2, 2: 1}
+    state.ledger.add_weights({"ann": 3.0, "bob": 1.5}, {0: 1, 2: 1})
+    state.ledger.add_weights({"ann": 2.0}, {0: 1})
+    assert (state.ledger.entries["ann"].weight, state.ledger.entries["bob"].weight) == (5.0, 1.5)
+    assert state.ledger.staleness == {0: 2, 2: 1}
 
 
 # --- sending
@@ -326,7 +326,7 @@ def test_a_book_read_from_a_commit_is_the_book_that_was_dumped() -> None:
     state.expire(lost.task_id)
     state.mark_started(waiting.task_id, 2.0)
     state.held[held.task_id] = Held(due=9.0, manifest=_manifest(held))
-    state.add_weights({"ann": 2.0}, {0: 1})
+    state.ledger.add_weights({"ann": 2.0}, {0: 1})
     _close(state, at=7.0)
     facts = {"run": "r", "at": 7.0, "setting": BLOB, "descriptions": (DESCRIPTION,), "cursor": "5", "journal": BLOB}
     commit = Commit(**state.dump(), models={}, **facts)
@@ -382,11 +382,11 @@ class Life(RuleBasedStateMachine):
             self.state.lag(task) <= self.state.spec.max_staleness and (client, task.base, ALL) not in self.state.seen
         )
         if fate == "lost":
-            self.state.count((client,), lost=1)
+            self.state.ledger.count((client,), lost=1)
         elif fate == "accepted" and admissible:
             self.state.accept(task, _result(client), 1.0)
         else:
-            self.state.count((client,), rejected=1)
+            self.state.ledger.count((client,), rejected=1)
 
     @rule()
     def retries(self) -> None:
@@ -400,7 +400,7 @@ class Life(RuleBasedStateMachine):
 
     @invariant()
     def every_update_has_one_fate(self) -> None:
-        for client, share in self.state.ledger.items():
+        for client, share in self.state.ledger.entries.items():
             still_open = sum(client in o.clients for o in self.state.training_tasks())
             assert share.asked == share.accepted + share.late + share.rejected + share.lost + still_open
 
@@ -441,7 +441,7 @@ def test_an_update_accepted_but_not_counted_is_late_and_survives_the_commit() ->
     counted = state.take_counted(Closed(version=0, counted=((ann.task_id, "ann"),), without=()))
     state.open_round(1, 5.0)
     assert [a.client for a in counted] == ["ann"]
-    assert (state.ledger["bob"].accepted, state.ledger["bob"].late) == (0, 1)
+    assert (state.ledger.entries["bob"].accepted, state.ledger.entries["bob"].late) == (0, 1)
     restored = _loaded(_spec(), Commit.model_validate_json(_snapshot(state).model_dump_json()))
     assert restored.accepted == state.accepted != {}
 

@@ -437,8 +437,11 @@ def test_an_accepted_update_is_kept_and_a_refused_one_is_rubbish(tmp_path: Path)
     commit = Commit(
         run=RUN, at=0, setting=BLOB, descriptions=(), models={}, cursor="0", journal=BLOB, **setup.state.dump()
     )
-    assert setup.state.to_delete - referenced(commit) == {bad["update"].key, bad["private"].key}
-    assert setup.state.ledger == {"ann": LedgerEntry(asked=1, accepted=1), "bob": LedgerEntry(asked=1, rejected=1)}
+    assert setup.state.garbage.marked - referenced(commit) == {bad["update"].key, bad["private"].key}
+    assert setup.state.ledger.entries == {
+        "ann": LedgerEntry(asked=1, accepted=1),
+        "bob": LedgerEntry(asked=1, rejected=1),
+    }
     assert setup.state.private == {"ann": good["private"]}
 
 
@@ -466,16 +469,16 @@ def test_a_worker_cannot_have_anything_deleted_that_was_not_its_to_write(
     setup.hand_in(ClientResult(client=client, weight=1.0, **mine))  # type: ignore[arg-type]
     assert [c for c, _ in setup.said("rejected")] == [client]
     granted = {keys.upload(RUN, kind, TASK, 1, c) for kind in ("updates", "private") for c in (CLIENT, "bob")}
-    assert setup.state.to_delete <= granted
+    assert setup.state.garbage.marked <= granted
 
 
 def test_a_second_manifest_of_a_task_changes_nothing(tmp_path: Path) -> None:
     setup = _setup(tmp_path)
     good = ClientResult(client="ann", weight=3.0, **_refs(setup.blobs, "ann"))  # type: ignore[arg-type]
     setup.hand_in(good)
-    before = (dict(setup.state.ledger), dict(setup.state.accepted), set(setup.state.to_delete))
+    before = (dict(setup.state.ledger.entries), dict(setup.state.accepted), set(setup.state.garbage.marked))
     setup.hand_in(good.model_copy(update={"weight": 9.0}))
-    assert (setup.state.ledger, setup.state.accepted, setup.state.to_delete) == before
+    assert (setup.state.ledger.entries, setup.state.accepted, setup.state.garbage.marked) == before
     assert setup.said("ignored") == [(None, "duplicate")]
     assert before[0]["bob"] == LedgerEntry(asked=1, lost=1)  # the manifest said nothing of bob
 
@@ -499,7 +502,7 @@ def test_two_tasks_of_a_client_from_the_same_version_count_once(tmp_path: Path) 
     setup.hand_in(first, at=3.0)
     assert [(a.task_id, a.client) for a in setup.state.accepted.values()] == [(again, "ann")]
     assert setup.said("rejected") == [("ann", "counted")]
-    assert setup.state.ledger["ann"] == LedgerEntry(asked=2, accepted=1, rejected=1)
+    assert setup.state.ledger.entries["ann"] == LedgerEntry(asked=2, accepted=1, rejected=1)
 
 
 def test_a_manifest_of_an_unknown_task_or_another_run_is_ignored(tmp_path: Path) -> None:
@@ -507,7 +510,7 @@ def test_a_manifest_of_an_unknown_task_or_another_run_is_ignored(tmp_path: Path)
     setup.hand_in(task="v9-nobody-9")
     setup.admission.receive(Manifest(run="other", task_id=TASK, attempt=1, worker="w", seconds=0.0), 1.0)
     assert setup.said("ignored") == [(None, "unknown or too old")] * 2
-    assert setup.state.ledger == {"ann": LedgerEntry(asked=1), "bob": LedgerEntry(asked=1)}
+    assert setup.state.ledger.entries == {"ann": LedgerEntry(asked=1), "bob": LedgerEntry(asked=1)}
 
 
 def test_what_is_too_stale_is_refused(tmp_path: Path) -> None:
