@@ -10,6 +10,7 @@ from quorate.orchestrator.experiment.preflight import floor_warnings
 from quorate.schemas.base import canonical
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import WEEK_S, Setting
+from tests.support.embedded import Killed
 from tests.support.hospitals import NIGHT_S, Federation, Trouble, assert_sites_survive_crashes, federated, painted
 from tests.support.small_runs import events
 from tests.support.toys import ToyBackbone
@@ -63,7 +64,8 @@ def test_a_site_that_leaves_while_it_encodes_is_waited_for(images, tmp_path, mon
 def test_masked_logistic_waits_for_a_site_that_its_floor_does_not_need(images, tmp_path, kind):
     made = federated(TWO_OF_THREE | {"versions": 1}, secure_aggregation=True)
     outcome = Federation(tmp_path / "away", images, [Trouble("south", kind)]).run(made)
-    assert outcome.report.ledger["south"].accepted == 1 and not outcome.report.warnings
+    assert outcome.report.ledger["south"].accepted == 1
+    assert outcome.report.warnings == ("the run paused: waiting for south (no answer)",)
     assert outcome.report.adapter_sha256 == Federation(tmp_path / "there", images).run(made).report.adapter_sha256
 
 
@@ -140,6 +142,19 @@ def test_a_pause_survives_crashes(images, tmp_path, sweep):
         return Federation(root, images, [Trouble("south", "train", 0)])
 
     assert_sites_survive_crashes(prepare, federated({"versions": 2}), tmp_path, sweep)
+
+
+@pytest.mark.parametrize(("kind", "base"), [("describe", 0), ("evaluate", 3)])
+def test_so_does_one_at_the_start_or_at_the_end(images, tmp_path, undisturbed, kind, base):
+    def crash(event):
+        if event.event == "paused":
+            raise Killed
+
+    sites = Federation(tmp_path, images, [Trouble("south", kind, base, 1000)])
+    with pytest.raises(Killed):
+        sites.run(federated(), watch=crash)
+    report = sites.run(federated()).report
+    assert (report.adapter_sha256, report.accuracy) == (undisturbed.adapter_sha256, undisturbed.accuracy)
 
 
 def test_workers_and_hashes_do_not_see_pause_s():

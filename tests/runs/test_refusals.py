@@ -37,6 +37,7 @@ def test_the_others_go_on_at_once(images, tmp_path, kind, masked):
     assert (outcome.report.status, outcome.report.virtual_seconds) == ("finished", 0)
     assert [e.facts for e in events(outcome.events, "refused")] == [{"site": "east", "reason": REFUSES["message"]}]
     assert not events(outcome.events, "retried", "resent", "paused", "warned")
+    assert [w for w in outcome.report.warnings if "east" in w and REFUSES["message"] in w]
     assert not [task for task in sites.sent if task.base and "east" in task.task_id]
 
 
@@ -56,6 +57,12 @@ def test_too_few_stop_at_once_and_go_on_when_the_site_agrees(images, tmp_path, m
     report, again = launcher.launch(federated(), name="r", quiet=True)
     assert (report.status, report.adapter_sha256, again) == ("finished", undisturbed, folder)
     assert '"finished"' in (folder / "report.json").read_text()
+
+
+def test_a_worker_of_0_3_is_told_apart_with_its_cure(images, tmp_path):
+    message = "the run uses Quorate 0.6.0, but this worker uses 0.3.0 (install the same version on both machines)"
+    sites = Federation(tmp_path, images, [Trouble("south", "describe", 0, inf, {"code": "client", "message": message})])
+    assert 'on both machines, or add defaults: "0.3" to the experiment)' in sites.run(federated()).report.reason
 
 
 def test_a_resumed_run_asks_a_site_that_has_refused_versions_ago(images, tmp_path):
