@@ -1,7 +1,7 @@
 """docs/tutorial.md, typed as it stands there, on five machines: network namespaces with a folder each.
 
-The only change is a shorter deadline. Between `submit` and `watch`, south is cut off for ten deadlines, and the
-coordinator loses its power.
+The only changes are a shorter deadline, and an undisturbed run beforehand. Between `submit` and `watch`, south is cut
+off for ten deadlines, and the coordinator loses its power.
 """
 
 import contextlib
@@ -28,13 +28,13 @@ PAGE = Path(__file__).parents[2] / "docs/tutorial.md"
 SITES = ("north", "south", "east")
 READY = {"quorate up": "Ctrl-C stops all", "quorate join keys": "is connected", "quorate join": '"event": "ready"'}
 """Commands that keep running, and what they print when they are ready."""
-DEADLINE_S = 6
+DEADLINE_S = 12
 WITHIN_S = 400
 
 
 @dataclass
 class Machine:
-    """Where somebody follows the page. said: what each line has printed. running: the commands that stay."""
+    """Where somebody follows the page. said: what each line has printed first. running: the commands that stay."""
 
     host: Host
     folder: Path
@@ -58,9 +58,10 @@ class Machine:
             timeout=WITHIN_S,
             check=False,
         )
-        self.said[line] = done.stdout + done.stderr
-        assert done.returncode == status, f"{line}\n{self.said[line]}"
-        return self.said[line]
+        said = done.stdout + done.stderr
+        assert done.returncode == status, f"{line}\n{said}"
+        self.said.setdefault(line, said)
+        return said
 
     def wait(self) -> None:
         """Wait until the commands that keep running are ready."""
@@ -94,6 +95,9 @@ def follow(line: str, who: str, machines: dict[str, Machine]) -> None:
     if line == "quorate site list":
         for each in machines.values():
             each.wait()
+    if line == "quorate submit joint.yaml":  # for comparison; the sites also load their libraries, which takes long
+        coordinator.type("quorate submit joint.yaml --name calm")
+        coordinator.type("quorate watch calm")
     if line == "quorate watch joint":
         disturb(coordinator, machines["south"])
     shorter = f" --set rounds.deadline_s={DEADLINE_S}" if line.startswith("quorate submit") else ""
@@ -110,7 +114,7 @@ def disturb(coordinator: Machine, south: Machine) -> None:
     south.host.plug(is_in=False)
     cut_at = time.monotonic()
     eventually(lambda: has("paused", 2), "the run pauses", WITHIN_S)
-    eventually(lambda: re.search(r"south +offline", coordinator.type("quorate site  list")), "south is offline", 120)
+    eventually(lambda: re.search(r"south +offline", coordinator.type("quorate site list")), "south is offline", 120)
     ((line, up),) = coordinator.running.items()
     settings = (coordinator.folder / ".quorate/up/env").read_text()
     kill_all(coordinator.host)
@@ -169,8 +173,6 @@ def test_the_operator_sees_the_sites(machines: dict[str, Machine]) -> None:
 
 def test_the_disturbed_run_ends_with_the_bytes_of_an_undisturbed_one(machines: dict[str, Machine]) -> None:
     coordinator = machines["coordinator"]
-    coordinator.type("quorate submit joint.yaml --name calm")
-    coordinator.type("quorate watch calm")
     disturbed, calm = coordinator.report("joint"), coordinator.report("calm")
     assert (disturbed["status"], disturbed["version"]) == ("finished", 20)
     assert disturbed["adapter_sha256"] == calm["adapter_sha256"]
