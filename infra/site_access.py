@@ -4,6 +4,7 @@ Sites come through the gateway. Or they forward two ports through SSH, and use t
 """
 
 import json
+import os
 import secrets
 import shlex
 from collections.abc import Mapping
@@ -15,6 +16,7 @@ from quorate.infra.local.free_ports import free_ports, is_free
 from quorate.schemas.base import canonical
 from quorate.schemas.errors import ConfigError
 
+UP_FOLDER = Path(".quorate/up")
 FILE = "access.json"
 
 
@@ -73,6 +75,13 @@ def site_access(folder: Path) -> SiteAccess:
 def is_public(folder: Path) -> bool:
     """Whether the stack of this folder has been started with a public address."""
     return (folder / FILE).exists() and bool(json.loads((folder / FILE).read_text(encoding="utf-8")).get("public"))
+
+
+def load_coordinator_settings() -> None:
+    """Take the settings of a public coordinator that runs in the current folder, unless servers are set already."""
+    is_set = any(os.environ.get(f"QUORATE_{name}{end}") for name in ("BUS", "STATE", "BLOBS") for end in ("", "_FILE"))
+    if not is_set and os.access(UP_FOLDER / "env", os.R_OK) and is_public(UP_FOLDER):
+        os.environ.update(read_environment(UP_FOLDER / "env"))
 
 
 def read_environment(path: Path) -> dict[str, str]:

@@ -30,6 +30,10 @@ JOIN = "@join"
 PATIENCE_S = 60.0
 
 
+class KeyRefused(ConfigError):
+    """The coordinator does not know the password of an invitation, or of a site."""
+
+
 class NewKey(Frozen):
     """What a site sends to accept an invitation."""
 
@@ -46,8 +50,8 @@ def check_connection(credentials: Invitation) -> None:
     """Reach Redis and the S3 as a worker would. Raises StoreUnavailable, and ConfigError if waiting cannot help."""
     tls.trust(credentials.ca)
     if not _is_accepted(credentials):
-        hint = f"ask for a new invitation: quorate site invite {credentials.site}"
-        raise ConfigError(f"{credentials.address} refuses this key: it was used elsewhere or withdrawn", hint=hint)
+        hint = f"tell the coordinator, who runs `quorate site invite {credentials.site}` and retires any stolen key"
+        raise KeyRefused(f"{credentials.address} refuses this key: it was used elsewhere or withdrawn", hint=hint)
     try:
         status = presigned.pool(retries=0).request("GET", credentials.s3 + HEALTH).status
     except urllib3.exceptions.HTTPError:

@@ -6,6 +6,7 @@ imports torch.
 
 import importlib
 import io
+import os
 import signal
 import sys
 from typing import Any
@@ -48,6 +49,9 @@ COMMANDS = {
 }
 """Every command, in the order of the help. `run` is the function of that name in `cli/run.py`, and so on."""
 
+OWN_SETTINGS = ("demo", "init", "join", "up", "worker")
+"""Commands that never take the settings of a public coordinator in the current folder."""
+
 
 class Commands(click.Group):
     """Imports the module of a command when the command is called, so that the help is quick."""
@@ -73,8 +77,13 @@ class Commands(click.Group):
 
 @click.group(cls=Commands, context_settings={"help_option_names": ["-h", "--help"]})
 @click.version_option(__version__, message="%(version)s")
-def quorate() -> None:
+@click.pass_context
+def quorate(ctx: click.Context) -> None:
     """Federated fine-tuning of CLIP over Celery queues and S3."""
+    if ctx.invoked_subcommand not in OWN_SETTINGS and os.path.isdir(".quorate/up"):
+        from quorate.infra.site_access import load_coordinator_settings  # noqa: PLC0415  it imports pydantic
+
+        load_coordinator_settings()
 
 
 def main() -> None:

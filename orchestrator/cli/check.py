@@ -20,7 +20,9 @@ from quorate.infra.sites.invitation import Invitation
 from quorate.orchestrator.api.findings import Findings
 from quorate.orchestrator.api.starting_message import print_starting
 from quorate.orchestrator.cli.options import EXPERIMENT, SET
+from quorate.orchestrator.cli.site_checks import check_sites
 from quorate.orchestrator.formatting import plain
+from quorate.orchestrator.service.spool import Spool
 from quorate.schemas.errors import ConfigError, StoreError
 from quorate.schemas.experiment import Experiment, SiteData
 
@@ -57,9 +59,9 @@ def _check_experiment(path: Path, overrides: tuple[str, ...], environment: Setti
     plan = checked_plan(experiment, environment)
     click.echo(yaml.safe_dump(with_defaults(plan), sort_keys=False, allow_unicode=True), nl=False)
     check_experiment(plan, environment, findings)
-    if experiment.sites:
-        _check_presence(experiment, findings)
-    command = shlex.join(["quorate", "run", str(path), *(word for o in overrides for word in ("--set", o))])
+    check_sites(experiment, findings)
+    verb = "submit" if experiment.sites and Spool().service() else "run"
+    command = shlex.join(["quorate", verb, str(path), *(word for o in overrides for word in ("--set", o))])
     return findings.print_all(f"ready to run: {plain(command)}")
 
 
@@ -72,29 +74,6 @@ def _check_site(path: Path, environment: Settings) -> int:
     if credentials := _check_connection(path, environment, findings):
         return findings.print_all(f"ready to work as {credentials.site}: quorate join")
     return findings.print_all(f"ready to join: quorate worker --site NAME --data {plain(shlex.quote(str(path)))}")
-
-
-def _check_presence(experiment: Experiment, findings: Findings) -> None:
-    """Note which of the sites are online, if this is the coordinator of sites with keys."""
-    from quorate.infra.access.key_folder import KeyFolder  # noqa: PLC0415
-    from quorate.infra.sites.status import site_statuses  # noqa: PLC0415
-    from quorate.orchestrator.cli.keys import keyed_settings  # noqa: PLC0415
-
-    if (environment := keyed_settings()) is None:
-        return
-    known = {s.name: s for s in site_statuses(environment, KeyFolder(Path(environment.keys)).sites())}
-    sites = sorted(name for name, status in known.items() if status.role == "site")
-    for name in sorted(set(experiment.sites or ()) - set(sites)):
-        hint = f"the sites are {', '.join(sites) or 'none'}; `quorate site invite {name}` adds it"
-        findings.problems.append(ConfigError(f"there is no site {name}", hint=hint))
-    holder = [environment.key_holder.removeprefix("site:")] if experiment.secure_aggregation else []
-    for status in (known[name] for name in (*(experiment.sites or ()), *holder) if name in known):
-        if status.state == "online":
-            findings.add_fact(", ".join(filter(None, (f"{status.name} is online", status.version, status.device))))
-            if not status.version and experiment.defaults != "0.3":
-                findings.warnings.append(f'{status.name} runs a release before 0.6; one of 0.3 needs `defaults: "0.3"`')
-        elif absence := {"offline": "is offline", "invited": "has not joined yet"}.get(status.state):
-            findings.warnings.append(f"{status.name} {absence}")
 
 
 def _check_connection(path: Path, environment: Settings, findings: Findings) -> Invitation | None:

@@ -5,6 +5,8 @@ import os
 import secrets
 import sys
 import time
+from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 
 import click
@@ -25,6 +27,7 @@ from quorate.schemas.errors import ConfigError, DataError, StoreUnavailable
 from quorate.workers.governance.site_file import SITE_FILE
 
 RETRY_S = 2.0
+CLAIM_S = 5 * HEARTBEAT_S
 
 
 @click.command()
@@ -41,7 +44,7 @@ def join(invitation: Path | None, images: Path | None, health: bool) -> None:
     proxy.use(settings.read().proxy)
     if health:
         sys.exit(_print_health(_joined()))
-    credentials = _accept(read_invitation(invitation), images) if invitation else _joined()
+    credentials = _credentials(invitation, images) if invitation else _joined()
     _wait_for_coordinator(credentials)
     os.environ.update(credentials.environment())
     click.echo(f"{credentials.site} is connected to {credentials.address} with TLS. Ctrl-C stops it.")
@@ -56,6 +59,21 @@ def _joined() -> Invitation:
     if (credentials := joining.stored_credentials()) is None:
         raise ConfigError("no site has joined in this folder", hint="run quorate join INVITATION IMAGES")
     return credentials
+
+
+def _credentials(file: Path, images: Path | None) -> Invitation:
+    """A service names its invitation at every start, even if that was deleted or replaced after the site had joined."""
+    earlier = joining.stored_credentials()
+    if earlier and not file.exists():
+        print_error(f"warning: there is no file {file}, so {earlier.site} keeps its credentials")
+        return earlier
+    try:
+        return _accept(read_invitation(file), images)
+    except joining.KeyRefused:
+        if earlier is None:
+            raise
+        print_error(f"warning: {file} was used or withdrawn, so {earlier.site} keeps its credentials")
+        return earlier
 
 
 def _accept(invitation: Invitation, images: Path | None) -> Invitation:
@@ -142,10 +160,21 @@ def _hold_keys(credentials: Invitation) -> None:
     logs.setup(environment.log, json=environment.log_json)
     state = SiteState(environment.state_url, name)
     events = EventWriter(environment.state_url, name, secrets.token_hex(4), "key holder")
+    claim = partial(state.acquire, claim_name(name), holder.public_key(), CLAIM_S)
 
     def show_presence() -> None:
         events.send("worker-heartbeat")
-        state.acquire(claim_name(name), "key holder", 5 * HEARTBEAT_S)
+        claim()
 
+    _wait_for_claim(claim, name)
     with repeating(show_presence, HEARTBEAT_S), contextlib.suppress(KeyboardInterrupt):
         serve_calls(environment, credentials.worker_key, lambda path, body: answer(holder, path, body))
+
+
+def _wait_for_claim(claim: Callable[[], bool], name: str) -> None:
+    """Two key holders with different keys would spoil each other's sums. The claim of a dead one expires."""
+    until = time.monotonic() + CLAIM_S + 1
+    while not claim():
+        if time.monotonic() > until:
+            raise ConfigError(f"another key holder with another key serves as {name}", hint="stop that one first")
+        time.sleep(0.5)

@@ -8,12 +8,11 @@ from quorate.infra.access.key_folder import KeyFolder
 from quorate.infra.access.redis_users import RedisUsers
 from quorate.infra.access.signatures import POOL, describe
 from quorate.infra.settings import PREFIX, Settings, read
-from quorate.infra.site_access import read_environment
+from quorate.infra.site_access import UP_FOLDER, read_environment
 from quorate.orchestrator.cli.options import SiteName
 from quorate.orchestrator.storage.outages import warn_once
 from quorate.schemas.errors import SettingsError
 
-UP_FOLDER = Path(".quorate/up")
 SITES = click.argument("sites", nargs=-1, type=SiteName())
 
 

@@ -38,6 +38,9 @@ def invite(name: str, key_holder: bool) -> None:
     users.update(folder.sites())
     click.echo(f"wrote {folder.invitation_of(name)}\nGive it to the owner of {name} and to nobody else. They run:")
     click.echo(f"  {join_command(name, role)}")
+    if len(folder.sites()[name].generations) > 1:
+        click.echo(f"{name} has joined before, and that key stays valid. If its owner did not join, run at once:")
+        click.echo(f"  quorate keys retire {name}")
 
 
 @site.command()
@@ -61,7 +64,7 @@ def add(name: str, redis: str | None) -> None:
 @site.command()
 @NAME
 def remove(name: str) -> None:
-    """Delete the keys and the Redis user of a site. Runs go on without it."""
+    """Delete the keys and the Redis user of a site. Runs that need it pause; others go on."""
     folder, users = folder_and_users()
     is_gone = name in folder.sites() and users.delete(name)  # first, so that it can be repeated if Redis is down
     folder.remove(name)

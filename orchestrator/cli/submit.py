@@ -5,8 +5,10 @@ from pathlib import Path
 import click
 
 from quorate.infra import logs
+from quorate.orchestrator.api.findings import Findings
 from quorate.orchestrator.api.starting_message import print_starting
 from quorate.orchestrator.cli.options import EXPERIMENT, RUN_NAME, SET
+from quorate.orchestrator.cli.site_checks import check_sites
 from quorate.orchestrator.formatting import print_error
 from quorate.orchestrator.service.spool import Job, Service, Spool, Submission
 from quorate.schemas.errors import ConfigError
@@ -53,6 +55,10 @@ def _submit(
 
     logs.setup("error")
     plan = submission.checked(read_experiment(file, overrides), service)
-    for warning in plan.warnings:
+    findings = Findings(quiet=True)
+    check_sites(plan.experiment, findings)
+    if findings.problems:
+        raise findings.problems[0]
+    for warning in (*plan.warnings, *findings.warnings):
         print_error(f"warning: {warning}")
     return submission.submit(spool, plan, name)

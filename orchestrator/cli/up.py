@@ -34,9 +34,9 @@ from quorate.infra.local.forked_process import FORKS, fork
 from quorate.infra.local.local_flower import USER, Flower
 from quorate.infra.local.local_servers import S3, Redis, listens, refuse_windows, start_redis, start_s3
 from quorate.infra.settings import read
-from quorate.infra.site_access import SiteAccess, is_public, write_environment
+from quorate.infra.site_access import FILE as ACCESS
+from quorate.infra.site_access import UP_FOLDER, SiteAccess, is_public, write_environment
 from quorate.orchestrator.cli.gateway import gateway_options
-from quorate.orchestrator.cli.keys import UP_FOLDER
 from quorate.orchestrator.cli.options import SiteName
 from quorate.orchestrator.cli.up_sites import Federation, key_holder_option
 from quorate.orchestrator.formatting import counted
@@ -255,8 +255,11 @@ def _has_logged(child: Child, event: str, stopped: threading.Event) -> bool:
 def _welcome(out: Console, stack: Stack, env: dict[str, str], flower: Flower) -> None:
     table = Table(show_header=False, box=None)
     table.add_row("workers", f"{sum(c.name.startswith('worker') for c in stack.children)}, logs in {stack.folder}")
-    table.add_row("Celery Flower", f"{flower.url}   user {USER}, password {flower.password}")
-    if public := env.get("QUORATE_S3_PUBLIC"):
+    public = env.get("QUORATE_S3_PUBLIC")
+    is_logged = public and not out.is_terminal  # as under systemd, whose journal others can read
+    password = f"in {stack.folder / ACCESS}" if is_logged else flower.password
+    table.add_row("Celery Flower", f"{flower.url}   user {USER}, password {password}")
+    if public:
         table.add_row("sites connect to", escape(public.removeprefix("https://")) + " (TLS)")
     else:
         table.add_row("S3", env["QUORATE_BLOBS"])

@@ -8,7 +8,7 @@ from quorate.infra import tls
 from quorate.infra.settings import folder, read
 from quorate.orchestrator.privacy.key_holder import KeyHolder
 from quorate.schemas.base import canonical
-from quorate.schemas.errors import MaskRefused, SettingsError, StoreUnavailable
+from quorate.schemas.errors import ConfigError, MaskRefused, SettingsError, StoreUnavailable
 from quorate.schemas.privacy import MaskRequest
 
 TIMEOUT = urllib3.Timeout(connect=3, read=120)
@@ -65,10 +65,10 @@ class InvitedKeyHolder(RemoteKeyHolder):
         self._caller, self._max_bytes = calls.Caller(read(), url.removeprefix("site:")), calls.MAX_BYTES
 
     def check(self, request: MaskRequest) -> None:
-        """As KeyHolder. Raises SettingsError at the first update if the sum would be too long."""
+        """As KeyHolder. Raises ConfigError at the first update if the sum would be too long."""
         if 4 * request.terms.length > self._max_bytes:
             message = f"an invited key holder takes updates of at most {self._max_bytes >> 20} MiB"
-            raise SettingsError(message, hint="train a smaller adapter, or use `quorate key-holder serve`")
+            raise ConfigError(message, hint="train a smaller adapter, or use `quorate key-holder serve`")
         super().check(request)
 
     def _request(self, path: str, body: bytes | None) -> tuple[int, bytes]:

@@ -126,9 +126,12 @@ def after_a_run(coordinator: Coordinator) -> Coordinator:
 
 @pytest.fixture
 def flower(coordinator: Coordinator, browser: Browser) -> Iterator[Page]:
-    url, password = re.search(
-        r"(http://\S+)\s+user ops, password (\S+)", said(coordinator.root / "coordinator")
-    ).groups()
+    printed = said(coordinator.root / "coordinator")
+    url, password = (
+        re.search(r"http://\S+", printed)[0],
+        json.loads((coordinator.keys / "access.json").read_text())["flower_password"],
+    )
+    assert password not in printed
     login = urllib3.make_headers(basic_auth=f"ops:{password}")
     with browser.new_context(base_url=url, extra_http_headers=login) as context:
         yield context.new_page()
@@ -235,6 +238,13 @@ def test_check_knows_which_sites_exist_and_which_are_online(coordinator: Coordin
     found = coordinator.type("quorate check typo.yaml", status=2)
     assert "there is no site nroth" in found and "warning: absent has not joined yet" in found
     assert "north is online" in found and "keys is online" in found
+    assert "there is no site nroth" in coordinator.type("quorate submit typo.yaml", status=2)
+
+
+def test_a_second_key_holder_with_another_key_does_not_start(coordinator: Coordinator) -> None:
+    assert "quorate keys retire keys" in coordinator.type("quorate site invite keys")
+    coordinator.hand_over("keys.invitation", "rival")
+    assert "another key holder" in coordinator.type("quorate join keys.invitation", "rival", status=2)
 
 
 def test_a_rotated_key_holder_joins_again_and_is_out_when_it_is_removed(coordinator: Coordinator) -> None:
@@ -248,6 +258,10 @@ def test_a_rotated_key_holder_joins_again_and_is_out_when_it_is_removed(coordina
         passwords.append(read_invitation(coordinator.root / "second" / CREDENTIALS).password)
         coordinator.type("quorate keys retire second && quorate keys rotate second")
     assert len(set(passwords)) == 2 and coordinator.states()["second"]["keys"] == 2
+    (coordinator.root / "second/second.invitation").unlink()  # a service would still name it
+    (coordinator.root / "second/shell.log").unlink()
+    ready(child := coordinator.keep_running("quorate join second.invitation", "second"), "is connected")
+    child.stop()
     coordinator.type("quorate site remove second")
     assert "used elsewhere or withdrawn" in coordinator.type("quorate join", "second", status=2)
     assert not (coordinator.keys / "sites/second.invitation").exists()

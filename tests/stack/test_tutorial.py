@@ -70,9 +70,8 @@ class Machine:
             wait_for(lambda ready=ready, child=child: ready in child.log.read_text(), child, WITHIN_S)
 
     def events(self, run: str) -> list[dict]:
-        """The journal of a run so far."""
-        journal = self.folder / "runs" / run / "journal.jsonl"
-        return [json.loads(line) for line in journal.read_text().split("\n")[:-1]] if journal.exists() else []
+        """The journal of a run that has ended."""
+        return [json.loads(line) for line in (self.folder / "runs" / run / "journal.jsonl").read_text().splitlines()]
 
     def report(self, run: str) -> dict:
         return json.loads((self.folder / "runs" / run / "report.json").read_text())
@@ -107,14 +106,15 @@ def follow(line: str, who: str, machines: dict[str, Machine]) -> None:
 def disturb(coordinator: Machine, south: Machine) -> None:
     """Cut south off in the middle of the rounds. While the run waits for it, kill and restart the coordinator."""
 
-    def has(event: str, version: int = 0) -> bool:
-        return any(e["event"] == event and e["version"] >= version for e in coordinator.events("joint"))
+    def shows(command: str, pattern: str) -> bool:
+        time.sleep(2)  # each look starts a Python
+        return re.search(pattern, coordinator.type(command)) is not None
 
-    eventually(lambda: has("closed", 2), "the rounds have begun", WITHIN_S)
+    eventually(lambda: "[joint:v2-south" in (south.folder / "shell.log").read_text(), "the rounds have begun", WITHIN_S)
     south.host.plug(is_in=False)
     cut_at = time.monotonic()
-    eventually(lambda: has("paused", 2), "the run pauses", WITHIN_S)
-    eventually(lambda: re.search(r"south +offline", coordinator.type("quorate site list")), "south is offline", 120)
+    eventually(lambda: shows("quorate site list", r"south +offline"), "south is offline", WITHIN_S)
+    eventually(lambda: shows("quorate runs", r"paused[\s\S]*south"), "the run pauses", WITHIN_S)
     ((line, up),) = coordinator.running.items()
     settings = (coordinator.folder / ".quorate/up/env").read_text()
     kill_all(coordinator.host)
@@ -123,7 +123,7 @@ def disturb(coordinator: Machine, south: Machine) -> None:
     coordinator.wait()
     assert (coordinator.folder / ".quorate/up/env").read_text() == settings
     time.sleep(max(0.0, cut_at + 10 * DEADLINE_S - time.monotonic()))
-    assert not has("closed", 20)
+    assert not (coordinator.folder / "runs/joint/report.json").exists()
     south.host.plug(is_in=True)
 
 
@@ -176,7 +176,9 @@ def test_the_disturbed_run_ends_with_the_bytes_of_an_undisturbed_one(machines: d
     disturbed, calm = coordinator.report("joint"), coordinator.report("calm")
     assert (disturbed["status"], disturbed["version"]) == ("finished", 20)
     assert disturbed["adapter_sha256"] == calm["adapter_sha256"]
-    assert "none missing (finished)" in coordinator.type("sh -c '. .quorate/up/env && quorate audit joint'")
+    assert "none missing (finished)" in coordinator.type("quorate audit joint")
+    assert "paused" in {event["event"] for event in coordinator.events("joint")}
+    assert "tent" in coordinator.type("quorate predict joint ../north/images/owner-1/test/tent --version 10")
     assert "masked" in coordinator.said["quorate watch joint"]
     assert (machines["key"].folder / "shell.log").read_text().count("masks summed") >= 40
 

@@ -1,0 +1,29 @@
+"""Compares the sites of an experiment with those that the coordinator knows, for `check` and `submit`."""
+
+from pathlib import Path
+
+from quorate.infra.access.key_folder import KeyFolder
+from quorate.infra.sites.status import site_statuses
+from quorate.orchestrator.api.findings import Findings
+from quorate.orchestrator.cli.keys import keyed_settings
+from quorate.schemas.errors import ConfigError
+from quorate.schemas.experiment import Experiment
+
+
+def check_sites(experiment: Experiment, findings: Findings) -> None:
+    """Note which of the sites are online, if this is the coordinator of sites with keys."""
+    if not experiment.sites or (environment := keyed_settings()) is None:
+        return
+    known = {s.name: s for s in site_statuses(environment, KeyFolder(Path(environment.keys)).sites())}
+    sites = sorted(name for name, status in known.items() if status.role == "site")
+    for name in sorted(set(experiment.sites) - set(sites)):
+        hint = f"the sites are {', '.join(sites) or 'none'}; `quorate site invite {name}` adds it"
+        findings.problems.append(ConfigError(f"there is no site {name}", hint=hint))
+    holder = [environment.key_holder.removeprefix("site:")] if experiment.secure_aggregation else []
+    for status in (known[name] for name in (*experiment.sites, *holder) if name in known):
+        if status.state == "online":
+            findings.add_fact(", ".join(filter(None, (f"{status.name} is online", status.version, status.device))))
+            if not status.version and experiment.defaults != "0.3":
+                findings.warnings.append(f'{status.name} runs a release before 0.6; one of 0.3 needs `defaults: "0.3"`')
+        elif absence := {"offline": "is offline", "invited": "has not joined yet"}.get(status.state):
+            findings.warnings.append(f"{status.name} {absence}")
