@@ -1,5 +1,6 @@
 """Differential privacy and secure aggregation (docs/privacy.md): their settings, messages and results."""
 
+import operator
 from collections.abc import Mapping
 from math import ceil
 from typing import Annotated, Any, Literal, Self
@@ -115,11 +116,15 @@ class Protection(Frozen):
 
 
 class Terms(Frozen):
-    """The terms on which a mask may be removed: in a sum of `threshold` or more masks of this run and length."""
+    """The terms on which a mask may be removed: in a sum of `threshold` or more masks of this run and length.
+
+    noised: each mask hides a share of the noise for privacy per image or group, so other updates cannot fill the sum.
+    """
 
     run: Name
     length: int = Field(ge=0, le=MAX_LENGTH)
     threshold: int = Field(ge=2, le=MAX_SUMMANDS)
+    noised: bool = Field(default=False, exclude_if=operator.not_)
 
 
 class SealedSeed(Frozen):

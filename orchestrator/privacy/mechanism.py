@@ -18,7 +18,7 @@ from quorate.schemas.messages import Rejected
 from quorate.schemas.privacy import MaskRequest, Protection, Terms
 from quorate.workers.method import NOISE
 from quorate.workers.privacy import clipping, fixed_point, noise
-from quorate.workers.privacy.protected_update import MASKED, client_noise, max_value
+from quorate.workers.privacy.protected_update import MASKED, client_noise, mask_terms, max_value
 from quorate.workers.tensors import Tensors
 
 CLIP = "privacy/clip"
@@ -110,7 +110,7 @@ class Mechanism:
         return form | {clipping.UNCLIPPED: torch.zeros(1)} if self.privacy and self.privacy.adaptive_clip else form
 
     def _terms(self, length: int) -> Terms:
-        return Terms(run=self.run, length=length, threshold=self.experiment.rounds.floor)
+        return mask_terms(self.experiment, self.run, length)
 
 
 def _length(form: Tensors) -> int:

@@ -14,7 +14,7 @@ from quorate.orchestrator.api.functions import read
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.experiment.privacy_rules import privacy_warnings
 from quorate.orchestrator.privacy.budget import Budget
-from quorate.schemas.errors import ConfigError
+from quorate.schemas.errors import ConfigError, MaskRefused
 from quorate.schemas.messages import ALL
 from quorate.schemas.privacy import Privacy
 from quorate.workers.data.images import Images
@@ -86,6 +86,15 @@ def test_the_smallest_sum_has_the_whole_noise(tmp_path: Path, masked: bool, clie
     assert float(total[NOISE]) == pytest.approx(std)
     assert float(noise.std()) == pytest.approx(std, rel=0.03)  # six standard errors, as is the next
     assert abs(float(noise.mean())) < 6 * std / sqrt(20_000)
+
+
+def test_updates_without_noise_cannot_fill_a_sum(tmp_path: Path) -> None:
+    noised, plain = Round(tmp_path, privacy=PRIVACY, masked=True), Round(tmp_path, masked=True)
+    zeros = {"w": torch.zeros(5)}
+    sent = [noised.send("a", zeros), plain.send("b", zeros), plain.send("c", zeros)]
+    for mechanism in (noised.mechanism, plain.mechanism):
+        with pytest.raises(MaskRefused, match="was not sealed for"):
+            mechanism.step(sent, 3, zeros, {})
 
 
 def test_an_impossibly_large_sum_is_rejected(tmp_path: Path) -> None:

@@ -45,4 +45,5 @@ def unseal(sealed: SealedSeed, terms: Terms, key: X25519PrivateKey) -> tuple[byt
 
 
 def _context(terms: Terms, client: str, task_id: str) -> bytes:
-    return canonical(["quorate mask 1", terms.run, terms.length, terms.threshold, client, task_id])
+    kind = "quorate noised mask 1" if terms.noised else "quorate mask 1"
+    return canonical([kind, terms.run, terms.length, terms.threshold, client, task_id])

@@ -23,7 +23,10 @@ WORDS, SEED = "words", "seed"
 """What a site records of a masked answer."""
 
 STEPS_PER_SIGMA = 64
-"""How finely a sum over images is rounded after it got its noise. The rounding then only acts as more noise."""
+"""How finely a sum over images is rounded after it got its noise. The rounding then only acts as more noise.
+
+Every share is thus the same number of steps, even if the orchestrator names different noise to different sites.
+"""
 
 
 @dataclass(frozen=True)
@@ -102,12 +105,18 @@ class Protect(Transform):
     def _masked(self, words: fixed_point.Words, seed: bytes) -> Tensors:
         public_key = self._protection.public_key
         token = bytes.fromhex(self.enrolment.tokens[self.client]) if self.enrolment else bytes(masks.TOKEN_BYTES)
-        terms = Terms(run=self.task.run, length=len(words), threshold=self.experiment.rounds.floor)
+        terms = mask_terms(self.experiment, self.task.run, len(words))
         sealed = masks.seal(seed, token, public_key, terms=terms, client=self.client, task_id=self.task.task_id)
         return {
             MASKED: torch.from_numpy(words + masks.mask(seed, len(words))),
             SEALED: torch.frombuffer(bytearray(sealed), dtype=torch.int32),
         }
+
+
+def mask_terms(experiment: Experiment, run: str, length: int) -> Terms:
+    """The terms on which the masks of a run may be removed."""
+    noised = bool(experiment.privacy and experiment.privacy.is_per_unit)
+    return Terms(run=run, length=length, threshold=experiment.rounds.floor, noised=noised)
 
 
 def client_noise(experiment: Experiment, noise_multiplier: float) -> float:

@@ -1,0 +1,206 @@
+"""Sites in runs with differential privacy per image or group: what leaves them, and what they refuse."""
+
+import contextlib
+import sqlite3
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+import pytest
+import torch
+
+from quorate.infra.blobs import FileBlobs
+from quorate.infra.clock import VirtualClock
+from quorate.infra.runtime import Runtime
+from quorate.infra.state import FileState
+from quorate.infra.stream import FileStream
+from quorate.orchestrator.experiment.loader import plan
+from quorate.orchestrator.export import model_card
+from quorate.orchestrator.privacy.budget import Budget
+from quorate.orchestrator.privacy.key_holder import KeyHolder
+from quorate.orchestrator.run import execute
+from quorate.orchestrator.storage.commits import Commits
+from quorate.orchestrator.storage.run_folder import Outcome
+from quorate.schemas.disclosure import disclosures
+from quorate.schemas.errors import StoreError
+from quorate.schemas.experiment import Data, SiteData
+from quorate.schemas.messages import BlobRef, Task
+from quorate.schemas.privacy import Protection
+from quorate.workers.execution.site import Site
+from quorate.workers.execution.worker import Worker
+from quorate.workers.methods.clipped_logistic import BIAS, GRADIENT, OFFSETS
+from quorate.workers.privacy import answers
+from quorate.workers.privacy.protected_update import MASKED
+from quorate.workers.tensors import fingerprint, unpack
+from tests.support.embedded import Fuse, Fused, Killed, ignore, run
+from tests.support.run_audit import whole
+from tests.support.small_runs import events, small
+from tests.support.toys import experiment, paint, table
+from tests.support.worker_bench import Bench
+
+SITES = ("north", "south", "west")
+METHOD = {"name": "clipped_logistic"}
+PRIVACY = {"epsilon": 3, "unit": "image", "participations": 3}
+ROUNDS = {"versions": 3, "in_flight": 3, "quorum": 3, "floor": 3, "max_staleness": 0}
+PLUGINS = ("tests.support.toys:ToyBackbone",)
+
+
+@pytest.fixture(scope="module")
+def images(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    return paint(tmp_path_factory.mktemp("images"))
+
+
+class Hospital:
+    """A site, and an orchestrator that asks it whatever a test wants."""
+
+    def __init__(self, root: Path, data: Data, name: str = "w1", **changes: Any) -> None:
+        site = Site("north", SiteData(data=data, private=root / "private", plugins=PLUGINS))
+        self.bench = Bench(root, name, site, **{"method": METHOD, "privacy": PRIVACY, "rounds": ROUNDS} | changes)
+        self.office, self.asked = self.bench.office, 0
+        self.noise, self.key = Budget.of(self.office.asked.privacy).noise_multiplier, KeyHolder(root).public_key()
+        self.model: BlobRef = self.bench.model()
+
+    def task(self, base: int = 0, noise: float | None = None) -> Task:
+        self.asked += 1
+        task = self.office.task("train", f"t{self.asked}", ["north"], model=self.model, base=base, own=True)
+        protection = Protection(noise_multiplier=self.noise if noise is None else noise, public_key=self.key)
+        return task.model_copy(update={"protection": protection})
+
+    def train(self, base: int = 0) -> dict[str, torch.Tensor]:
+        (result,) = self.bench.do(self.task(base)).results
+        assert (result.weight, result.metrics) == (1, {})
+        return unpack(self.office.blobs.get(result.update))
+
+
+def folder(images: Path, **more: Any) -> Data:
+    return Data(params={"root": str(images)}, **more)
+
+
+def test_an_update_leaves_with_all_the_noise_and_fresh_noise_each_version(tmp_path: Path, images: Path) -> None:
+    site = Hospital(tmp_path, folder(images))
+    unused = torch.cat([torch.cat([u[OFFSETS][1:], u[GRADIENT]]) for u in map(site.train, range(3))])  # zeros
+    assert float(unused.std()) == pytest.approx(site.noise, rel=0.2)  # six standard errors of 510 numbers
+    assert len(unused.unique()) > 500
+
+
+@pytest.mark.parametrize("masked", [False, True])
+def test_a_repeated_question_gets_the_same_answer_also_after_a_crash(tmp_path: Path, images: Path, masked) -> None:
+    def numbers(site: Hospital) -> str:
+        sent = site.train()
+        return fingerprint({MASKED: sent[MASKED]} if masked else sent)
+
+    before, after = (Hospital(tmp_path, folder(images), name, secure_aggregation=masked) for name in ("w1", "w2"))
+    assert len({numbers(site) for site in (before, before, before, after, after)}) == 1
+    after.train(1), after.train(2)  # the repeats have cost nothing
+    assert "beyond epsilon 3" in after.bench.fail(after.task(3)).message
+
+
+@pytest.mark.parametrize("share", [0, 0.5])
+def test_a_site_refuses_less_noise_than_the_budget_allows(tmp_path: Path, images: Path, share: float) -> None:
+    site = Hospital(tmp_path, folder(images))  # one update may have 1 / sqrt(3) = 0.58 of the noise of three
+    assert "beyond epsilon 3" in site.bench.fail(site.task(noise=share * site.noise)).message
+    site.bench.do(site.task(noise=0.58 * site.noise))
+    assert "beyond epsilon 3" in site.bench.fail(site.task(1)).message
+
+
+@pytest.mark.parametrize("changes", [{"method": {"name": "logistic"}}, {"transforms": [{"name": "momentum"}]}])
+def test_a_site_refuses_updates_that_are_not_clipped(tmp_path: Path, images: Path, changes) -> None:
+    site = Hospital(tmp_path, folder(images), **changes)
+    assert "needs a method that clips each" in site.bench.fail(site.task()).message
+
+
+def test_nothing_leaves_if_the_spending_cannot_be_recorded(tmp_path: Path, images: Path) -> None:
+    site = Hospital(tmp_path, folder(images))
+    (tmp_path / "private").mkdir(exist_ok=True)
+    (tmp_path / "private" / answers.FILE).write_bytes(b"damaged" * 100)
+    with pytest.raises(StoreError, match="cannot record the spent privacy budget"):
+        site.train()
+    assert not list(site.office.blobs.keys("t1/"))
+
+
+def test_a_patient_counts_once_however_many_images_there_are(tmp_path: Path) -> None:
+    file = table(paint(tmp_path / "own"), patient=lambda i: f"p{i // 9}")
+    data = Data(name="csv", params={"file": str(file), "columns": {"group": "patient"}})
+
+    def units(unit: str) -> int:
+        site = Hospital(tmp_path / unit, data, privacy={"epsilon": 10_000, "unit": unit, "participations": 1})
+        return round(float(site.train()[OFFSETS][0, -1]) / BIAS)
+
+    assert 0 < 9 * units("group") == units("image") < 90
+
+
+@pytest.mark.parametrize(
+    ("unit", "data", "said"),
+    [("group", {}, "needs a group"), ("image", {"partition": {"name": "by_domain"}}, "a site that is one client")],
+)
+def test_data_that_do_not_allow_the_unit_are_refused_at_once(tmp_path: Path, images: Path, unit, data, said) -> None:
+    site = Hospital(tmp_path, folder(images, **data), privacy=PRIVACY | {"unit": unit})
+    assert said in site.bench.fail(site.office.task("describe", "d")).message
+
+
+def test_no_score_leaves_even_if_all_are_asked_for(tmp_path: Path, images: Path) -> None:
+    site = Hospital(tmp_path, folder(images), evaluate={"per_class": True, "personal": True, "score": "auc"})
+    (result,) = site.bench.do(site.office.task("evaluate", "e", ["north"], model=site.model, base=3)).results
+    assert result.model_dump(exclude_defaults=True).keys() == {"client", "private"}
+    assert not any("accurac" in item.what or "confusion" in item.what for item in disclosures({"privacy": PRIVACY}))
+
+
+class Sites:
+    """A bus with a worker for each site. Every task arrives twice."""
+
+    def __init__(self, root: Path, images: Path, fuse: Fuse) -> None:
+        self.clock = VirtualClock()
+        self.stream: Any = Fused(FileStream(root / "state", self.clock), fuse, "append")
+        state, self.workers = FileState(root / "state"), dict[str, Callable[[str], None]]()
+        for name, domain in zip(SITES, sorted(images.iterdir()), strict=True):
+            site = Site(name, SiteData(data=folder(domain), private=root / name, plugins=PLUGINS))
+            self.workers[name] = Worker(name=name, stream=self.stream, state=state, cache=root, site=site).handle
+        blobs: Any = Fused(FileBlobs(root / "blobs"), fuse, "put")
+        self.runtime = Runtime(blobs=blobs, state=state, stream=self.stream, bus=self, key_holder=f"file:{root}/keys")
+
+    def send(self, task: Task, site: str | None) -> None:
+        for _ in range(2):
+            self.workers[site or SITES[0]](task.model_dump_json())
+
+    def backlog(self, site: str | None) -> int:
+        return 0
+
+    def waiting(self, site: str | None) -> str:
+        return "unknown"
+
+
+def masked_run(root: Path, images: Path, fuse: Fuse) -> Outcome:
+    asked = experiment(sites=SITES, method=METHOD, privacy=PRIVACY, rounds=ROUNDS, secure_aggregation=True)
+    outcome = execute(plan(asked), Sites(root, images, fuse).runtime, "r", ignore)
+    whole(Commits("r", FileBlobs(root / "blobs")))
+    return outcome
+
+
+@pytest.mark.slow
+def test_masked_sites_spend_their_budget_once_through_crashes_and_resends(tmp_path: Path, images: Path) -> None:
+    crashes = 0
+    while True:
+        with contextlib.suppress(Killed):
+            outcome = masked_run(tmp_path, images, Fuse(17, after=bool(crashes % 2)))
+            break
+        crashes += 1
+        assert crashes < 50
+    report = outcome.report
+    assert crashes > 2 and (report.status, report.version) == ("finished", 3)
+    assert (report.privacy.unit, report.privacy.epsilon) == ("image", pytest.approx(3, abs=1e-4))
+    assert not events(outcome.events, "warned", "lost", "rejected")
+    for name in SITES:
+        with contextlib.closing(sqlite3.connect(tmp_path / name / answers.FILE)) as db:
+            assert db.execute("SELECT count(*) FROM answers").fetchone() == (3,)
+    evaluated = events(outcome.events, "evaluated")
+    assert len(evaluated) == 6 and not any(event.facts for event in evaluated)
+    assert report.accuracy.mean is None and report.benefit is None and outcome.best is None
+
+
+def test_a_simulation_reports_its_scores_and_the_card_states_the_guarantee(tmp_path: Path, images: Path) -> None:
+    rounds = ROUNDS | {"in_flight": 4, "quorum": 4}
+    report = run(small(images, method=METHOD, privacy=PRIVACY, rounds=rounds), tmp_path).report
+    assert report.accuracy.mean is not None
+    said = model_card._guarantee(report.privacy)
+    # Another image moves a sum by 2, which halves the noise multiplier 1.39 of the whole run.
+    assert "for each image: epsilon 3 of 3 at delta 1e-05" in said and "epsilon is at most 6.71" in said
