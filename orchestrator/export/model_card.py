@@ -7,6 +7,7 @@ import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from importlib.metadata import version
+from math import sqrt
 from typing import Any
 
 from quorate import __version__
@@ -43,9 +44,11 @@ PER_UNIT = (
 )
 SEVERAL = {
     "image": "A person with several images, or an image with copies, has less protection.",
-    "group": "A group, such as a patient, has less protection if several owners have images of it.",
+    "group": "A group, such as a patient, has less protection if several owners have images of it. The exact "
+    "numbers of images can show how many it has.",
 }
-SCORES_KEPT = "The sites kept their scores, because their test images have differential privacy too."
+SHARES = "That assumes that {} clients per sum keep their noise secret. Against one of them, which knows its own, {}."
+SCORES_KEPT = "The sites kept their scores, which would reveal something about their test images."
 SCORES_EXACT = "The simulation reported exact scores, which sites would keep to themselves. They are not covered."
 
 BEFORE_0_4 = (
@@ -298,8 +301,11 @@ def _privacy(card: CardData, evaluations: Evaluations) -> Iterator[str]:
         yield f"The run has a budget of differential privacy {budget}. The coordinator's export has the details."
         return
     yield _guarantee(None if card.facts.client else card.report.privacy)
-    if card.report.privacy and card.report.privacy.unit != "client" and not sites:
-        yield SCORES_EXACT
+    if (spent := card.report.privacy) and spent.unit != "client" and not card.facts.client:
+        if experiment.get("secure_aggregation"):
+            floor = experiment["rounds"]["floor"]
+            yield SHARES.format(floor, _epsilon(spent, sqrt(floor / (floor - 1))))
+        yield from () if sites else [SCORES_EXACT]
     if card.report.privacy and not card.facts.client:
         yield from _guarantees_of_sites(card.report.privacy, sites, evaluations)
 
@@ -328,7 +334,7 @@ def _guarantees_of_sites(spent: PrivacySpent, sites: Sequence[str], evaluations:
             yield f"The site `{site}` has {clients} clients. For all its images together, {_epsilon(spent, clients)}."
 
 
-def _epsilon(spent: PrivacySpent, norms: int) -> str:
+def _epsilon(spent: PrivacySpent, norms: float) -> str:
     try:
         return f"epsilon is at most {group_epsilon(spent, norms):g}"
     except ConfigError:  # the machine that exports may lack the extra `privacy`

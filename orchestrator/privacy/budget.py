@@ -48,6 +48,6 @@ class Budget:
         )  # fmt: skip
 
 
-def group_epsilon(spent: PrivacySpent, norms: int) -> float:
+def group_epsilon(spent: PrivacySpent, norms: float) -> float:
     """Epsilon, rounded up, for a change that moves a sum by several clipping norms, as a site's clients together do."""
     return ceil(100 * epsilon(spent.noise_multiplier / norms, spent.participations, spent.delta)) / 100

@@ -68,6 +68,8 @@ class KeyHolder:
         if len({sealed.client for sealed in request.seeds}) < count:
             raise MaskRefused("a client is in the sum twice")
         seeds = self._open(request)
+        if len(set(seeds)) < count:
+            raise MaskRefused("a seed is in the sum twice")
         self._use(seeds)
         total = np.zeros(terms.length, dtype="<i4")
         for seed in seeds:

@@ -22,14 +22,14 @@ from quorate.orchestrator.run import execute
 from quorate.orchestrator.storage.commits import Commits
 from quorate.orchestrator.storage.run_folder import Outcome
 from quorate.schemas.disclosure import disclosures
-from quorate.schemas.errors import StoreError
+from quorate.schemas.errors import MaskRefused, StoreError
 from quorate.schemas.experiment import Data, SiteData
-from quorate.schemas.messages import BlobRef, Task
-from quorate.schemas.privacy import Protection
+from quorate.schemas.messages import BlobRef, Description, Task
+from quorate.schemas.privacy import MaskRequest, Protection, SealedSeed, Terms
 from quorate.workers.execution.site import Site
 from quorate.workers.execution.worker import Worker
 from quorate.workers.methods.clipped_logistic import BIAS, GRADIENT, OFFSETS
-from quorate.workers.privacy import answers
+from quorate.workers.privacy import answers, masks
 from quorate.workers.privacy.protected_update import MASKED
 from quorate.workers.tensors import fingerprint, unpack
 from tests.support.embedded import Fuse, Fused, Killed, ignore, run
@@ -53,8 +53,9 @@ def images(tmp_path_factory: pytest.TempPathFactory) -> Path:
 class Hospital:
     """A site, and an orchestrator that asks it whatever a test wants."""
 
-    def __init__(self, root: Path, data: Data, name: str = "w1", **changes: Any) -> None:
-        site = Site("north", SiteData(data=data, private=root / "private", plugins=PLUGINS))
+    def __init__(self, root: Path, data: Data, name: str = "w1", site_name: str = "north", **changes: Any) -> None:
+        own = SiteData(data=data, private=root / "private", plugins=PLUGINS, policy=changes.pop("policy", {}))
+        self.name, site = site_name, Site(site_name, own)
         self.bench = Bench(root, name, site, **{"method": METHOD, "privacy": PRIVACY, "rounds": ROUNDS} | changes)
         self.office, self.asked = self.bench.office, 0
         self.noise, self.key = Budget.of(self.office.asked.privacy).noise_multiplier, KeyHolder(root).public_key()
@@ -62,7 +63,7 @@ class Hospital:
 
     def task(self, base: int = 0, noise: float | None = None) -> Task:
         self.asked += 1
-        task = self.office.task("train", f"t{self.asked}", ["north"], model=self.model, base=base, own=True)
+        task = self.office.task("train", f"t{self.asked}", [self.name], model=self.model, base=base, own=True)
         protection = Protection(noise_multiplier=self.noise if noise is None else noise, public_key=self.key)
         return task.model_copy(update={"protection": protection})
 
@@ -123,6 +124,8 @@ def test_a_patient_counts_once_however_many_images_there_are(tmp_path: Path) -> 
     data = Data(name="csv", params={"file": str(file), "columns": {"group": "patient"}})
 
     def units(unit: str) -> int:
+        (tmp_path / unit / "private").mkdir(parents=True)
+        (tmp_path / unit / "private" / ".secret").write_bytes(b"one split" * 3)
         site = Hospital(tmp_path / unit, data, privacy={"epsilon": 10_000, "unit": unit, "participations": 1})
         return round(float(site.train()[OFFSETS][0, -1]) / BIAS)
 
@@ -136,6 +139,55 @@ def test_a_patient_counts_once_however_many_images_there_are(tmp_path: Path) -> 
 def test_data_that_do_not_allow_the_unit_are_refused_at_once(tmp_path: Path, images: Path, unit, data, said) -> None:
     site = Hospital(tmp_path, folder(images, **data), privacy=PRIVACY | {"unit": unit})
     assert said in site.bench.fail(site.office.task("describe", "d")).message
+
+
+def test_the_secret_of_a_site_splits_its_images_and_not_the_seed(tmp_path: Path, images: Path) -> None:
+    def split(secret: int, seed: int) -> str:
+        root = tmp_path / f"{secret}-{seed}"
+        (root / "private").mkdir(parents=True)
+        (root / "private" / ".secret").write_bytes(bytes([secret] * 32))
+        site = Hospital(root, folder(images), seed=seed)
+        sent = site.bench.do(site.office.task("describe", "d")).outputs["description"]
+        return str(Description.model_validate_json(site.office.blobs.get(sent)).clients)
+
+    assert split(1, 0) == split(1, 1) != split(2, 0)
+
+
+def test_sites_that_share_a_folder_have_their_own_answers_and_budgets(tmp_path: Path, images: Path) -> None:
+    sites = [Hospital(tmp_path, folder(images), name, name) for name in SITES[:2]]
+    assert len({fingerprint(site.train(base)) for site in sites for base in range(3)}) == 6
+
+
+def test_the_key_holder_refuses_one_seed_twice_in_a_sum(tmp_path: Path) -> None:
+    holder, terms = KeyHolder(tmp_path), Terms(run="r", length=1, threshold=2)
+    sealed = {
+        c: masks.seal(bytes(32), bytes(32), holder.public_key(), terms=terms, client=c, task_id="t") for c in "ab"
+    }
+    seeds = tuple(SealedSeed(client=client, task_id="t", sealed=seed.hex()) for client, seed in sealed.items())
+    with pytest.raises(MaskRefused, match="a seed is in the sum twice"):
+        holder.sum_masks(MaskRequest(terms=terms, seeds=seeds))
+
+
+def test_a_lost_record_does_not_renew_the_budget(tmp_path: Path, images: Path) -> None:
+    site = Hospital(tmp_path, folder(images))
+    site.train()
+    (tmp_path / "private" / answers.FILE).unlink()
+    assert "no record of what is left" in site.bench.fail(site.task()).message
+
+
+def test_an_answer_is_not_repeated_for_other_data(tmp_path: Path, images: Path) -> None:
+    Hospital(tmp_path, folder(images / "flat")).train()
+    site = Hospital(tmp_path, folder(images / "noisy"), "w2")
+    assert "use another run name" in site.bench.fail(site.task()).message
+
+
+def test_no_refusal_shows_that_a_class_is_small(tmp_path: Path) -> None:
+    own = paint(tmp_path / "own", domains=("flat",), per_class=40) / "flat"
+    for file in sorted((own / "green").iterdir())[4:]:
+        file.unlink()
+    (tmp_path / "private").mkdir()
+    (tmp_path / "private" / ".secret").write_bytes(bytes([1] * 32))
+    assert Hospital(tmp_path, folder(own), policy={"min_count": 5}).train()
 
 
 def test_no_score_leaves_even_if_all_are_asked_for(tmp_path: Path, images: Path) -> None:
@@ -202,5 +254,6 @@ def test_a_simulation_reports_its_scores_and_the_card_states_the_guarantee(tmp_p
     report = run(small(images, method=METHOD, privacy=PRIVACY, rounds=rounds), tmp_path).report
     assert report.accuracy.mean is not None
     said = model_card._guarantee(report.privacy)
+    assert "3.79" in model_card._epsilon(report.privacy, (3 / 2) ** 0.5)  # two of three shares stay secret
     # Another image moves a sum by 2, which halves the noise multiplier 1.39 of the whole run.
     assert "for each image: epsilon 3 of 3 at delta 1e-05" in said and "epsilon is at most 6.71" in said

@@ -109,19 +109,22 @@ def read_images(data: Data, cache: Path) -> Images:
     return images
 
 
-def owners_of(images: Images, data: Data, *, seed: int, site: str | None = None, independent: bool = False) -> Owners:
+def owners_of(
+    images: Images, data: Data, *, seed: int, site: str | None = None, independent: bool = False, secret: int = 0
+) -> Owners:
     """Set held-out domains aside, divide the other images among clients, and split what each client has.
 
     Clients and a split that the data set itself gives are kept. In the pool, clients are named by the data set or by
     the partition; without either there is one, `client-0`. At a site, clients are called `<site>.<client>`, or `<site>`
     if there is only one, and owners of held-out domains `<site>.<domain>`. A domain such as `Real World` becomes
     `Real_World` in names. A group stays with one client of a partition, and groups and copies stay in one part.
-    Depends only on the images and the seed. independent: see `with_independent_parts`. Raises DataError, PluginError.
+    Depends only on the images and the seed. independent: see `with_independent_parts`.
+    secret: takes the place of the seed there. Raises DataError, PluginError.
     """
     hold_out = _held_out_domains(data.hold_out, images)
     images = _with_split_or_domains(images, hold_out)
     if independent:
-        images = with_independent_parts(with_contents(images), seed)
+        images = with_independent_parts(with_contents(images), secret or seed)
     kept = np.flatnonzero([d not in hold_out for d in images.domains])
     if not len(kept):
         raise DataError("every domain is held out: nothing is left to train on", hint="shorten hold_out")

@@ -1,7 +1,7 @@
 """The split of one run: decided when the run begins, and the same for every later task on every machine."""
 
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from pydantic import ValidationError
@@ -30,12 +30,14 @@ class Splitter:
     """Divides images as `owners_of` does, but keeps the parts that are on record. Raises DataError, PluginError.
 
     independent: no image affects the part of another, so no record does either.
+    secret: a site's seed for such parts. With seeds of its choice, the orchestrator could solve the counts for names.
     """
 
     data: Data
     seed: int
     site: str | None = None
     independent: bool = False
+    secret: int = field(default=0, repr=False)
 
     def decide(self, images: Images, earlier: Sequence[SplitRecord] = ()) -> tuple[SplitRecord, SplitChanges | None]:
         """The record of a run that begins, and what has changed since the earlier runs, if there are any.
@@ -56,7 +58,9 @@ class Splitter:
     def owners(self, images: Images, record: SplitRecord | None) -> Owners:
         """The owners in a run with this record. Runs of Quorate 0.3 have none."""
         if record is None:
-            return owners_of(images, self.data, seed=self.seed, site=self.site, independent=self.independent)
+            return owners_of(
+                images, self.data, seed=self.seed, site=self.site, independent=self.independent, secret=self.secret
+            )
         images = recorded_images(with_contents(images), record)
         if images.groups and not record.keeps_groups:  # an earlier release made it, which could not read DICOM
             images = replace(images, is_pinned=True, groups=images.groups if any(images.groups) else ())

@@ -44,7 +44,7 @@ from quorate.workers.pipeline import (
 from quorate.workers.plugins import load
 from quorate.workers.privacy.answers import Answers
 from quorate.workers.privacy.protected_update import Protect
-from quorate.workers.privacy.units import training_groups, without_scores
+from quorate.workers.privacy.units import training_groups, training_hash, without_scores
 from quorate.workers.readout import Cosine
 from quorate.workers.setting import Setting
 from quorate.workers.tensors import Tensors, on_device
@@ -92,7 +92,7 @@ class ClientTask:
 
         Raises ConnectionTooSlow before any training if the updates could not be uploaded in time.
         """
-        if self._answers and (self.setting.experiment.transforms or not self.method.traits.clips):
+        if self._protects_units and (self.setting.experiment.transforms or not self.method.traits.clips):
             raise Refused("privacy per image or group needs a method that clips each, and no transforms")
         size = expected_size(self.method.form(self.incoming), self._encoding[0])
         self.blobs.check_upload(len(self.task.clients) * size)
@@ -121,7 +121,7 @@ class ClientTask:
             for slot in self._to_compare(clients):
                 results[slot.client] = self._compare(slot, results[slot.client], clients[slot.client])
         self.keep(list(results.values()))
-        yield from map(without_scores, results.values()) if self._answers else results.values()
+        yield from map(without_scores, results.values()) if self._protects_units else results.values()
 
     @one_thread()  # if other processes are busy, two threads that wait for each other take ten times as long as one
     def _train(self, slots: list[ClientSlot]) -> list[ClientResult]:
@@ -198,7 +198,8 @@ class ClientTask:
         if self.setting.experiment.is_protected:  # the loss and the weight would travel unprotected
             update = replace(update, weight=1.0, metrics={})
             experiment, incremental = self.setting.experiment, self.method.traits.incremental
-            protect = Protect(experiment, self.task, ready.slot.client, self._enrolment, incremental, self._answers)
+            answers = self._answers(ready.slot)
+            protect = Protect(experiment, self.task, ready.slot.client, self._enrolment, incremental, answers)
             transforms = [*transforms, protect]
         encoded = encode_update(ready.client, update, private=ready.private, codec=codec, transforms=transforms)
         private = self.private.write(self.task.run, ready.slot, encoded.private)
@@ -286,10 +287,17 @@ class ClientTask:
         return self.resources.site.data.key_holder if self.resources.site else None
 
     @property
-    def _answers(self) -> Answers | None:
-        """What this site has sent, if the run has privacy per image or group. A simulation has no such record."""
+    def _protects_units(self) -> bool:
+        """Whether this is a site, in a run with privacy per image or group."""
+        privacy = self.setting.experiment.privacy
+        return bool(self.resources.site and privacy and privacy.is_per_unit)
+
+    def _answers(self, slot: ClientSlot) -> Answers | None:
+        """What a client of such a site has sent. A simulation has no such record."""
         site, privacy = self.resources.site, self.setting.experiment.privacy
-        return Answers(site.data.private, self.task.run, privacy) if site and privacy and privacy.is_per_unit else None
+        if not (site and privacy and privacy.is_per_unit):
+            return None
+        return Answers(site.data.private, self.task.run, slot.client, privacy, training_hash(self._owner(slot)))
 
     @cached_property
     def _owners(self) -> Owners:

@@ -6,7 +6,7 @@ from pathlib import Path
 import structlog
 
 from quorate.schemas.base import canonical, digest
-from quorate.schemas.errors import ConfigError
+from quorate.schemas.errors import ConfigError, Refused
 from quorate.schemas.experiment import Setting
 from quorate.schemas.splits import EarlierRun, SplitChanges, SplitRecord
 from quorate.workers.data.image_contents import ImageTracker, with_contents
@@ -16,7 +16,7 @@ from quorate.workers.data.images import Images
 from quorate.workers.data.owners import Owners, read_images
 from quorate.workers.data.run_split import SiteRecords, Splitter, as_in_0_3
 from quorate.workers.data.train_test_overlap import find_overlap, find_shared_groups
-from quorate.workers.execution.site import Site
+from quorate.workers.execution.site import Site, site_secret
 from quorate.workers.privacy.units import check_units
 
 log = structlog.get_logger()
@@ -35,7 +35,10 @@ class RunData:
         self._setting, self._run, self._cache = setting, run, cache
         privacy, self._site = setting.experiment.privacy, site.data if site else None
         independent = bool(privacy and privacy.is_per_unit)
-        self._splitter = Splitter(data, setting.experiment.seed, site.name if site else None, independent)
+        if site and independent and setting.earlier:
+            raise Refused("privacy per image or group does not cover an earlier split", hint="leave out start_from")
+        secret = int.from_bytes(site_secret(site.data.private)) if site and independent else 0
+        self._splitter = Splitter(data, setting.experiment.seed, site.name if site else None, independent, secret)
         self._records = SiteRecords(site.data.private) if site else None
         self._lists = ImageListCache(cache / "listings")
         self.key = self._key(f"{run} per {privacy.unit}" if privacy and independent else run, setting.experiment.seed)

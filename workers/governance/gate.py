@@ -63,9 +63,9 @@ class Gate:
     def admit_owners(self, owners: Iterable["Owner"], training: Iterable[str]) -> None:
         """Check the owners that the task is about. training: the names of those that will train. Raises Refused."""
         refusals.raise_first(refusals.of_clients(self.site, training))
-        refusals.raise_first(
-            refusals.of_counts(self.site.policy, owners, masked=bool(self._experiment.secure_aggregation))
-        )
+        privacy = self._experiment.privacy  # with noise per unit, only a refusal would show that a class is small
+        is_hidden = bool(self._experiment.secure_aggregation or (privacy and privacy.is_per_unit))
+        refusals.raise_first(refusals.of_counts(self.site.policy, owners, masked=is_hidden))
 
     def upload(self, key: str, data: bytes) -> None:
         """Record a blob that is about to be uploaded. The first update of a run takes its epsilon. Raises Refused."""

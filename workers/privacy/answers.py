@@ -12,39 +12,59 @@ from pathlib import Path
 
 from quorate.schemas.errors import Refused, StoreError
 from quorate.schemas.privacy import Privacy
+from quorate.workers.governance.ledger import Ledger
 from quorate.workers.privacy.accounting import least_noise
 from quorate.workers.tensors import Tensors, pack, unpack
 
 FILE = ".answers.sqlite"
-TABLE = "answers (run TEXT, question TEXT, noise_multiplier REAL NOT NULL, data BLOB, PRIMARY KEY (run, question))"
+TABLE = "answers (run, client, question, contents, noise_multiplier, data, PRIMARY KEY (run, client, question))"
+OWN = "FROM answers WHERE run = ? AND client = ?"
+NEW_NAME = "use another run name; it has a new budget, and budgets add up"
 
 
 @dataclass(frozen=True)
 class Answers:
-    """The answers of a site in one run. private: the site's private folder."""
+    """The answers of a site's client in one run.
+
+    private: the site's private folder. contents: a hash of the client's training data, which stays there.
+    """
 
     private: Path
     run: str
+    client: str
     budget: Privacy
+    contents: str
 
     def once(self, question: str, noise_multiplier: float, make: Callable[[], Tensors]) -> Tensors:
         """The earlier answer to the question, or else a new one with this noise. Raises Refused, StoreError."""
+        own = (self.run, self.client)
         with self._transaction() as db:
-            key = (self.run, question)
-            if earlier := db.execute("SELECT data FROM answers WHERE run = ? AND question = ?", key).fetchone():
-                return unpack(earlier[0])
-            spent = [z for (z,) in db.execute("SELECT noise_multiplier FROM answers WHERE run = ?", (self.run,))]
-            self._check([*spent, noise_multiplier])
+            if earlier := db.execute(f"SELECT contents, data {OWN} AND question = ?", (*own, question)).fetchone():
+                return self._repeated(*earlier)
+            if not db.execute("SELECT 1 FROM answers WHERE run = ?", (self.run,)).fetchone():
+                self._check_new_run()
+            self._check([noise_multiplier, *(z for (z,) in db.execute(f"SELECT noise_multiplier {OWN}", own))])
             answer = make()
-            db.execute("INSERT INTO answers VALUES (?, ?, ?, ?)", (*key, noise_multiplier, pack(answer)))
+            row = (*own, question, self.contents, noise_multiplier, pack(answer))
+            db.execute("INSERT INTO answers VALUES (?, ?, ?, ?, ?, ?)", row)
         return answer
+
+    def _repeated(self, contents: str, data: bytes) -> Tensors:
+        if contents != self.contents:
+            raise Refused(f"this site has answered this task of run {self.run} with other data", hint=NEW_NAME)
+        return unpack(data)
+
+    def _check_new_run(self) -> None:
+        """The ledger charges a run only once, so the loss of this record must not renew the budget."""
+        if any(run == self.run for run, _ in Ledger(self.private).charges()):
+            raise Refused(f"this site has no record of what is left of the budget of run {self.run}", hint=NEW_NAME)
 
     def _check(self, multipliers: list[float]) -> None:
         least = least_noise(self.budget.epsilon, self.budget.delta)
         if min(multipliers) < least or sum((least / z) ** 2 for z in multipliers) > 1:
             raise Refused(
                 f"another update would take this site beyond epsilon {self.budget.epsilon:g} in run {self.run}",
-                hint="a run with another name has a new budget, and budgets add up",
+                hint=NEW_NAME,
             )
 
     @contextmanager

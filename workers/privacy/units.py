@@ -7,6 +7,7 @@ unit contributes may depend on another, except through sums that have been noise
 import numpy as np
 import torch
 
+from quorate.schemas.base import canonical, digest
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment, SiteData
 from quorate.schemas.messages import ClientResult
@@ -31,6 +32,12 @@ def training_groups(experiment: Experiment, owner: Owner) -> torch.Tensor | None
     if not (experiment.privacy and experiment.privacy.unit == "group"):
         return None
     return torch.from_numpy(np.unique(np.array(owner.images.groups)[owner.parts.train], return_inverse=True)[1])
+
+
+def training_hash(owner: Owner) -> str:
+    """A hash of the files, classes and groups of an owner's training images."""
+    images = owner.images.take(owner.parts.train)
+    return digest(canonical([images.contents, images.classes, images.labels.tolist(), list(map(ascii, images.groups))]))
 
 
 def clipped_sum(left: torch.Tensor, right: torch.Tensor, groups: torch.Tensor | None = None) -> torch.Tensor:
