@@ -4,12 +4,13 @@ from pathlib import Path
 
 import click
 
-from quorate.infra import logs
+from quorate.infra import logs, settings
 from quorate.orchestrator.api.findings import Findings
 from quorate.orchestrator.api.starting_message import print_starting
 from quorate.orchestrator.cli.options import EXPERIMENT, RUN_NAME, SET
 from quorate.orchestrator.cli.site_checks import check_sites
 from quorate.orchestrator.formatting import print_error
+from quorate.orchestrator.reports.run_catalog import RunCatalog
 from quorate.orchestrator.service.spool import Job, Service, Spool, Submission
 from quorate.schemas.errors import ConfigError
 
@@ -42,6 +43,8 @@ def submit(experiment: Path | None, name: str | None, resume: str | None, overri
 def _resume(job: Job) -> tuple[Job, str]:
     if job.is_open():
         return job, "was submitted before"
+    if not job.exists() and job.name not in RunCatalog(settings.read()).names():
+        raise ConfigError(f"there is no run {job.name!r}", hint="quorate runs lists them")
     job.submit(Submission(), is_first=not job.exists())
     return job, "is submitted"
 

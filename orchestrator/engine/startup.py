@@ -116,6 +116,7 @@ class Startup:
             setting,
             needs=lambda absent: self._needs(self._described(asked).fitting, absent),
             has_plenty=lambda: self._has_quorum(self._described(asked).fitting),
+            is_doomed=lambda absent: self._is_doomed(self._described(asked).fitting, absent),
         )
         found = self._described(asked)
         later = [*self.tasks.open.values(), *self.tasks.expired.values()]
@@ -145,14 +146,19 @@ class Startup:
             self.answers[site] = self._read(answered[site], self.tasks.answers[answered[site].task_id])
         return check_descriptions({site: self.answers[site] for site in answered}, self.plan.experiment.model.classes)
 
-    def _needs(self, descriptions: Iterable[Description], absent: Collection[str]) -> bool:
-        """Whether the run must wait for absent sites. Not if others have dropped out, and these would be too few."""
-        experiment = self.plan.experiment
-        present = [d for d in descriptions if d.site not in absent and d.site not in self.tasks.refused]
-        lacking = experiment.rounds.floor - _training_clients(present)
-        if len(present) + len(absent) < len(experiment.sites or ()) and lacking > len(absent):
-            return False
-        return lacking > 0 or needs_all_sites(self.plan)
+    def _needs(self, descriptions: Collection[Description], absent: Collection[str]) -> bool:
+        """Whether the run must wait for absent sites."""
+        lacking = self.plan.experiment.rounds.floor - _training_clients(self._present(descriptions, absent))
+        return (lacking > 0 or needs_all_sites(self.plan)) and not self._is_doomed(descriptions, absent)
+
+    def _is_doomed(self, descriptions: Collection[Description], absent: Collection[str]) -> bool:
+        """Whether sites have dropped out, and the floor is out of reach even if each absent one brings a client."""
+        experiment, present = self.plan.experiment, self._present(descriptions, absent)
+        has_lost_sites = len(present) + len(absent) < len(experiment.sites or ())
+        return has_lost_sites and _training_clients(present) + len(absent) < experiment.rounds.floor
+
+    def _present(self, descriptions: Iterable[Description], absent: Collection[str]) -> list[Description]:
+        return [d for d in descriptions if d.site not in absent and d.site not in self.tasks.refused]
 
     def _has_quorum(self, descriptions: Collection[Description]) -> bool:
         """Whether the run has its quorum, and nothing suggests that an absent site could not join later.

@@ -25,6 +25,9 @@ from quorate.schemas.run_records import OpenTask
 ABSENT_S = 30.0
 """How long a run that can do without a site waits for it to take its task. A worker needs about as long to start."""
 
+DOOMED_S = 5.0
+"""How long a run that looks doomed waits for that. A site that is there may turn out to have several clients."""
+
 
 class StartupTasks(TaskState):
     """Sends the first tasks of a run and handles their answers.
@@ -47,29 +50,35 @@ class StartupTasks(TaskState):
         *,
         needs: Callable[[Collection[str]], bool] = lambda _: False,
         has_plenty: Callable[[], bool] = lambda: False,
+        is_doomed: Callable[[Collection[str]], bool] = lambda _: False,
     ) -> dict[str, Manifest | str]:
         """Send tasks and return their answers. Tasks whose answer is in the stream already are not sent.
 
         needs: whether the run must pause after `start_s` for these silent sites.
         has_plenty: whether the answers so far are so good that absent sites get only ABSENT_S.
+        is_doomed: whether they are so bad that these silent sites cannot save the run.
         """
         self.answers: dict[str, Manifest | str] = {}
         self.given_up, self.expired, self.setting = list[str](), {}, setting
         self.open.clear()
         self.open.update({task.task_id: task for task in asked})
         self._listen(self.clock.now())
-        self._wait(self.start_s, has_plenty)
+        self._wait(self.start_s, has_plenty, is_doomed)
         silent = self._open_sites() - {task.site for task in asked if task.task_id in self.answers}
         if silent and self.plan.experiment.pause_s and needs(silent):
             self._pause(silent, needs)
-            self._wait(min(self.start_s, ABSENT_S), has_plenty)
+            self._wait(min(self.start_s, ABSENT_S), has_plenty, is_doomed)
         return self.answers
 
-    def _wait(self, seconds: float, has_plenty: Callable[[], bool]) -> None:
+    def _wait(
+        self, seconds: float, has_plenty: Callable[[], bool], is_doomed: Callable[[Collection[str]], bool]
+    ) -> None:
         began = self.clock.now()
         while self.open and (now := self.clock.now()) < began + seconds:
             is_idle = all(task.started_at is None for task in self.open.values())
             if now >= began + ABSENT_S and is_idle and has_plenty():
+                return
+            if now >= began + DOOMED_S and is_idle and is_doomed(self._open_sites()):
                 return
             self._take_turn(began + seconds)
 

@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 POLL_S = 0.5
 
 FINAL = (ConfigError, DataError, BlobCorrupt, BlobMissing)
-"""Errors that no restart mends, except a SettingsError: a server may refuse us until it is set up."""
+"""Errors that no restart mends. But a run that has begun outlasts wrong settings: an operator can correct them."""
 
 
 class Feed:
@@ -68,7 +68,7 @@ def run(job: Job) -> int:
         _launch(job, submission)
     except (QuorateError, OSError) as e:
         sys.stderr.write(f"{one_line(getattr(e, 'message', e))}\n")
-        if not isinstance(e, FINAL) or isinstance(e, SettingsError):
+        if not isinstance(e, FINAL) or (isinstance(e, SettingsError) and job.progress()):
             return OUTAGE
         job.end(Ending(submission=submission.id, error=str(e), exit_code=e.exit_code))
     else:

@@ -5,6 +5,7 @@ from math import inf
 import pytest
 
 from quorate.orchestrator.api import launcher
+from quorate.orchestrator.engine.startup_tasks import DOOMED_S
 from tests.support.hospitals import (
     PENDING,
     REFUSES,
@@ -57,6 +58,12 @@ def test_too_few_stop_at_once_and_go_on_when_the_site_agrees(images, tmp_path, m
     report, again = launcher.launch(federated(), name="r", quiet=True)
     assert (report.status, report.adapter_sha256, again) == ("finished", undisturbed, folder)
     assert '"finished"' in (folder / "report.json").read_text()
+
+
+def test_a_doomed_run_does_not_wait_for_an_absent_site(images, tmp_path):
+    troubles = [Trouble("south", "describe", 0, inf, REFUSES), Trouble("east", "describe")]
+    report = Federation(tmp_path, images, troubles).run(federated()).report
+    assert (report.status, report.virtual_seconds) == ("failed", DOOMED_S) and REFUSES["message"] in report.reason
 
 
 def test_a_worker_of_0_3_is_told_apart_with_its_cure(images, tmp_path):

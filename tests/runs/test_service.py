@@ -73,12 +73,22 @@ def test_a_submitted_run_is_watched_like_one_in_the_terminal(spool):
 
 
 def test_a_mistake_that_only_the_loop_finds_ends_the_submission(spool):
-    with spool.as_service(Service(bus="local", max_runs=1)):
+    with spool.as_service(Service(bus="local", max_runs=1)), pytest.raises(ConfigError, match="no run 'nothing'"):
         command("submit", "--resume", "nothing")
+    assert listed() == {}
+    submitted(spool, "nothing")
     assert loop_process.run(spool.job("nothing")) == 0
     said = command("watch", "nothing")
     assert said.exit_code == 2 and "there is no run 'nothing' in the store" in said.stderr
     assert listed()["nothing"]["status"] == "failed"
+
+
+def test_wrong_settings_end_a_new_run_and_not_one_that_has_begun(spool, monkeypatch):
+    new, begun = submitted(spool, "new", "begun")
+    begun.set_progress(Progress(experiment=federated(), versions=3, version=1))
+    monkeypatch.setenv("QUORATE_BUS", "nonsense")
+    assert (loop_process.run(new), loop_process.run(begun)) == (0, OUTAGE)
+    assert "QUORATE_BUS" in new.ending().error and new.ending().exit_code == 2 and begun.is_open()
 
 
 def test_submit_needs_a_service_that_can_run_the_experiment(spool):
