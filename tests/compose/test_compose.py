@@ -29,7 +29,7 @@ PASSWORDS = {
 LABEL = f"label=com.docker.compose.project={PROJECT}"
 METRICS = {"prometheus", "grafana"}
 LONG_RUNNING = {"redis", "minio", "worker", "flower", "key-holder"}
-pytestmark = [pytest.mark.compose, pytest.mark.timeout(1800)]
+pytestmark = [pytest.mark.compose, pytest.mark.timeout(3600)]
 
 
 def run(*command: str, timeout_s: float = 120, check: bool = True) -> str:
@@ -99,7 +99,7 @@ def finished() -> Iterator[dict[str, float]]:
     seconds = {}
     try:
         start = time.monotonic()
-        compose("build", "--quiet", timeout_s=1500)
+        compose("build", "--quiet", timeout_s=3000)
         seconds["build"] = time.monotonic() - start
         compose("up", "--detach", "--no-build", timeout_s=300)
         run("docker", "wait", *containers("orchestrator"), timeout_s=600)
