@@ -1,6 +1,7 @@
 """Measures the work on a GPU: `python -m scripts.bench_gpu` prints the figures and writes the benchmark pages.
 
-See benchmarks/gpu.py. `--device cpu --small` only tests the script.
+See benchmarks/gpu.py. `--device cpu --small` only tests the script. With `--photos IMAGES` it measures the rows of
+benchmarks/tower instead, with SigLIP on these images.
 """
 
 import json
@@ -13,6 +14,7 @@ import torch
 from benchmarks import page
 from benchmarks.gpu import Card, line, measure, named
 from benchmarks.machine import here
+from benchmarks.tower import parts
 from quorate import __version__
 from quorate.workers import device as devices
 
@@ -24,12 +26,18 @@ LATEST_S = 540
 @click.option("--device", "name", default="cuda", show_default=True, help="cuda, or cpu with --small.")
 @click.option("--small", is_flag=True, help="As small as possible, to test the script.")
 @click.option("--out", type=click.Path(path_type=Path), help="Save the figures in this JSON file instead.")
-def main(name: str, small: bool, out: Path | None) -> None:
+@click.option("--photos", type=parts.IMAGES, help="A folder with a folder of photographs for each class.")
+def main(name: str, small: bool, out: Path | None, photos: Path | None) -> None:
     if name == "cuda" and not torch.cuda.is_available():
         raise click.ClickException("there is no GPU that torch can use here")
     if name not in ("cuda", "cpu") or (name == "cpu" and not small):
         raise click.UsageError("--device cuda, or --device cpu --small")
     device = devices.best() if name == "cuda" else torch.device("cpu")
+    if photos:
+        if name != "cuda":
+            raise click.UsageError("on a CPU, run python -m benchmarks.tower")
+        click.echo(parts.record(photos, parts.ON_GPU, out or parts.RESULTS / "gpu.json"))
+        return
     if out or small:
         _record(device, small, out)
         return

@@ -29,7 +29,7 @@ PATCH_EMBEDDING = "visual.positional_embedding"
 """One row for each patch of an image, and one for the whole."""
 
 MANY_PATCHES = 196
-"""With so many patches, a CPU is as fast per image in a batch of one. With 49 (ViT-B/32) it takes 1.6 times as long."""
+"""With so many patches, a CPU takes 4 % longer per image in a batch of one; with 49 (ViT-B/32), 60 % longer."""
 
 NAME_ARCHITECTURE = (
     "set model.backbone.params.model to the model they were trained as, or model.backbone.params.weights to a folder "
@@ -68,7 +68,7 @@ class Checkpoint:
 
     @property
     def cpu_image_batch(self) -> int:
-        """Images that a CPU encodes together: one if that is as fast, because then nothing is padded."""
+        """Images that a CPU encodes together: one if that is nearly as fast, because then nothing is padded."""
         vision = self.architecture["vision_cfg"]
         of_timm = re.search(r"patch(\d+)", str(vision.get("timm_model_name")))
         size, patch = vision.get("image_size", 224), int(of_timm[1]) if of_timm else vision.get("patch_size")

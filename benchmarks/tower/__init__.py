@@ -1,0 +1,1 @@
+"""The work in the towers of a published model, each kind beside what a user would write instead."""

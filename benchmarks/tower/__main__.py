@@ -1,0 +1,26 @@
+"""Measures the work in the towers of SigLIP: `python -m benchmarks.tower IMAGES`, a folder with a folder per class.
+
+One thread works, and its CPU time counts. Install `peft` and `openvino` for their figures. The first measurement
+encodes all images; after that it takes about ten minutes. The figures go to benchmarks/results/tower/cpu.json.
+"""
+
+import os
+from pathlib import Path
+
+import click
+import torch
+
+from benchmarks.tower.parts import IMAGES, ON_CPU, RESULTS, record
+
+
+@click.command(help=__doc__)
+@click.argument("images", type=IMAGES)
+@click.option("--only", type=click.Choice(list(ON_CPU)), multiple=True, help="Measure this part, and keep the others.")
+def main(images: Path, only: tuple[str, ...]) -> None:
+    os.environ |= {"OMP_NUM_THREADS": "1", "CUDA_VISIBLE_DEVICES": ""}
+    torch.set_num_threads(1)
+    click.echo(record(images, {name: ON_CPU[name] for name in only or ON_CPU}, RESULTS / "cpu.json"))
+
+
+if __name__ == "__main__":
+    main()

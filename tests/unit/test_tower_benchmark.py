@@ -1,0 +1,35 @@
+"""The benchmark of the towers: its arithmetic, its parts with a bundled model, and its table in the docs."""
+
+from pathlib import Path
+
+import pytest
+
+from benchmarks.machine import here
+from benchmarks.tower import encoding, lora, parts
+from benchmarks.tower.timing import QUORATE, Row
+from quorate.workers.models.tiny import Tiny
+from tests.support.toys import paint
+
+
+def test_the_docs_show_the_stored_results() -> None:
+    page = Path(__file__).parents[2] / "docs" / "backbones.md"
+    assert parts.summary(parts.RESULTS / "cpu.json") in page.read_text(encoding="utf-8")
+
+
+def test_a_ratio_is_taken_within_each_repetition() -> None:
+    row = Row.model_construct(work="", seconds={QUORATE: (1.0, 6.0, 4.0), "peer": (2.0, 3.0, 16.0)})
+    assert row.ratio("peer") == 0.5  # of 0.5, 2 and 0.25; the medians would give 4 / 3
+
+
+@pytest.mark.slow
+def test_the_parts_run_with_a_bundled_model(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    where = here()
+    monkeypatch.setattr("benchmarks.tower.timing.here", lambda: where)
+    monkeypatch.setattr(lora, "find_spec", lambda _: None)
+    clip, paths = Tiny(Tiny.Params()), sorted(paint(tmp_path, per_class=1).rglob("*.png"))[:2]
+    rows = [
+        *encoding.files(clip, paths, 1, runtimes=False),
+        *encoding.class_texts(clip, 2, 1),
+        *lora.last_blocks(clip, paths, 1, 1),
+    ]
+    assert [list(row.seconds) for row in rows] == [[QUORATE, "open_clip"], [QUORATE, "open_clip"], [QUORATE]]
