@@ -13,6 +13,7 @@ from rich.table import Table
 from rich.text import Text
 
 from quorate.orchestrator.formatting import counted, duration, percent, plain, print_lines
+from quorate.orchestrator.monitoring.encoding_line import TASK, EncodingLine
 from quorate.orchestrator.status_line import LiveDisplay
 from quorate.schemas import events
 from quorate.schemas.evaluations import mean
@@ -20,7 +21,7 @@ from quorate.schemas.experiment import Experiment
 from quorate.schemas.messages import ALL, OVERDUE
 from quorate.schemas.run_records import Event
 from quorate.schemas.totals import Totals
-from quorate.workers.data.encoding_progress import EncodingRate, Step
+from quorate.workers.data.encoding_progress import REPORT_EVERY_S, EncodingRate, Step
 
 SHOWN_REPEATS = 3
 """How many different reasons for rejected or lost updates get a line each. The others are only counted."""
@@ -45,7 +46,7 @@ class ProgressDisplay(LiveDisplay):
         self.shown_reasons: dict[str, set[str]] = defaultdict(set)
         self.at, self.is_store_away = 0.0, False
         self.last_event = self.printed_at = time.monotonic()
-        self.rate, self.encoding = EncodingRate(), ""
+        self.rate, self.encoding_line, self.encoding = EncodingRate(), EncodingLine(experiment.sites), ""
         self.waiting, self.waiting_since = "", float("-inf")
         self.waiting_until: float | None = None
         self.lock = threading.RLock()  # the panel and the reminder run in threads of their own
@@ -63,9 +64,10 @@ class ProgressDisplay(LiveDisplay):
             match facts := self.totals.add(event):
                 case events.WaitingEvent():
                     self._waiting(facts)
-                case events.AnsweredEvent() if facts.task.startswith("v0-encode-"):
-                    self.rate.encoded += facts.encodes
-                    self.encoding = f"the workers are encoding images: {self.rate.encoded:,} so far"
+                case events.AnsweredEvent() if facts.task.startswith(TASK):
+                    self.encoding = self.encoding_line.after_task(facts, event.at)
+                    if not self.live and facts.encodes and time.monotonic() - self.printed_at >= REPORT_EVERY_S:
+                        self._print(self.encoding)
                 case _:
                     self.at, self.encoding, self.last_event = event.at, "", time.monotonic()
                     self._show(event, facts)
@@ -74,7 +76,7 @@ class ProgressDisplay(LiveDisplay):
         """Show that this process encodes images: in the panel, or with a line every few seconds."""
         with self.lock:
             self.rate.add(step)
-            self.encoding = f"encoding images: {self.rate.encoded:,} so far, {self.rate.per_second:.0f} per second"
+            self.encoding = self.encoding_line.after_step(step)
             if self.rate.is_due():
                 if not self.live:
                     self._print(self.encoding)
@@ -104,6 +106,7 @@ class ProgressDisplay(LiveDisplay):
             case events.StartedEvent():
                 self._started(facts)
             case events.DescribedEvent():
+                self.encoding_line.expect(facts)
                 self._described(facts)
             case events.LoadedEvent():
                 self._loaded()

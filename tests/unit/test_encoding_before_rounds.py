@@ -36,7 +36,7 @@ def test_the_display_counts_the_images_of_all_workers(capsys: pytest.CaptureFixt
     for task in ("v0-encode-pool-0", "v0-encode-pool-1"):
         display.watch(Event(event="answered", at=0, wall=0, version=0, facts={"task": task, "encodes": 32}))
     display.remind()
-    assert "the workers are encoding images: 64 so far" in capsys.readouterr().out
+    assert "encoding images: 64 of 64" in capsys.readouterr().out
 
 
 def test_in_one_process_no_deadline_ends_the_encoding(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -456,18 +456,18 @@ def test_an_unknown_accuracy_is_a_dash() -> None:
 def test_encoding_is_a_line_every_ten_seconds_where_there_is_no_terminal() -> None:
     console = _console(terminal=False)
     with ProgressDisplay(experiment(), "demo", console, 4) as shown:
-        for _ in range(4):
-            shown.encoded(Step(encoded=1000, seconds=0.6 * REPORT_EVERY_S, left=0))
-    # Due after 2 and after 4 steps: 2,000 images in 1.2 times REPORT_EVERY_S each.
-    rate = f"{2000 / (1.2 * REPORT_EVERY_S):.0f} per second"
-    assert _text(console).splitlines() == [f"encoding images: {n} so far, {rate}" for n in ("2,000", "4,000")]
+        for left in (3000, 2000, 1000, 0):
+            shown.encoded(Step(encoded=1000, seconds=0.6 * REPORT_EVERY_S, left=left))
+    # Due after 2 and after 4 steps. After 2, the rest takes 1.2 times REPORT_EVERY_S again.
+    halfway = f"encoding images: 2,000 of 4,000, up to {1.2 * REPORT_EVERY_S:.0f} s left"
+    assert _text(console).splitlines() == [halfway, "encoding images: 4,000 of 4,000"]
 
 
 def test_encoding_is_in_the_panel_until_the_next_event() -> None:
     console = _console(terminal=True)
     with ProgressDisplay(experiment(), "demo", console, 4) as shown:
-        shown.encoded(Step(encoded=256, seconds=2.0, left=44))
-        assert "encoding images: 256 so far, 128 per second" in _drawn(shown)
+        shown.encoded(Step(encoded=256, seconds=2.0, left=512))
+        assert "encoding images: 256 of 768, up to 4 s left" in _drawn(shown)
         shown.watch(RUN[0])
         assert "encoding" not in _drawn(shown)
 
