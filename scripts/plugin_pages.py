@@ -17,6 +17,7 @@ GENERATED = "<!-- Generated. -->"
 
 CHOICES = {
     "logistic": "**start here**: pooled accuracy without tuning",
+    "clipped_logistic": "privacy per image or patient",
     "fedclip": "few images per class",
     "fedavg": "any adapter, including LoRA",
     "fedprox": "many local epochs",
@@ -45,6 +46,7 @@ CHOICES = {
 
 WITHOUT_STUDY = {
     "logistic": ["Quorate's own method; [measured](photos.md)", ""],
+    "clipped_logistic": ["[measured](photos.md#differential-privacy)", ""],
     "fedclip": ["tested only with [another backbone](photos.md)", "abstract, authors' code"],
     "promptfl": ["no study; [no gain on icons](benchmarks.md#accuracy-on-icons)", ""],
 }

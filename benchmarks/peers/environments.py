@@ -42,7 +42,7 @@ PEERS = {
 
 def installed(folder: Path) -> dict[str, Path]:
     """The Python of each peer's environment. Installs those that are missing in the folder."""
-    return {name: _installed(peer, folder / peer.folder) for name, peer in PEERS.items()}
+    return {name: python_of(peer, folder) for name, peer in PEERS.items()}
 
 
 def ran(python: Path, *command: str | Path, env: Mapping[str, str] = MappingProxyType({})) -> Any:
@@ -52,8 +52,9 @@ def ran(python: Path, *command: str | Path, env: Mapping[str, str] = MappingProx
     return json.loads(done.stdout.splitlines()[-1])
 
 
-def _installed(peer: Peer, home: Path) -> Path:
-    """The environment's Python. A file named `complete` says that an earlier installation has come to its end."""
+def python_of(peer: Peer, folder: Path) -> Path:
+    """The Python of one peer. A file named `complete` says that an earlier installation has come to its end."""
+    home = folder / peer.folder
     python, complete = home / "bin" / "python", home / "complete"
     if complete.exists():
         return python

@@ -35,7 +35,8 @@ def main(sets: Path, pacs: Path | None, wanted: tuple[str, ...], out: Path | Non
         try:
             for name in wanted or [*experiments.ON_SETS, "paper"]:
                 if name in experiments.ON_SETS:
-                    measure(experiments.ON_SETS[name](folders), runner.last_version, results.file_of(name, kept))
+                    run = runner.opacus if name == "opacus" else runner.last_version
+                    measure(experiments.ON_SETS[name](folders), run, results.file_of(name, kept))
                 elif pacs:
                     measure(experiments.paper(pacs), runner.best_version, results.file_of(name, kept))
                 written.write_text(page.text(kept), encoding="utf-8")
@@ -50,7 +51,7 @@ def measure(cells: Iterable[experiments.Cell], run: Callable[[Experiment], Numbe
     """Run the cells that the file lacks for this commit, and keep each result at once."""
     begun = saved_results.begun(file, results.Table, machine.here())
     known = {(r.row, r.column, r.seed): r for r in begun.runs}
-    wanted = {(cell.row, cell.column, cell.experiment.seed): cell.experiment for cell in cells}
+    wanted = {(cell.row, cell.column, cell.experiment.seed + cell.draw): cell.experiment for cell in cells}
     for (row, column, seed), experiment in wanted.items():
         if (row, column, seed) not in known:
             numbers = {name: round(value, 5) for name, value in run(experiment).items()}

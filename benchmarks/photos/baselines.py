@@ -14,7 +14,8 @@ from sklearn.preprocessing import normalize
 
 from quorate.schemas.experiment import Experiment
 from quorate.workers.data.features import Features
-from quorate.workers.data.owners import Owner, read_owners
+from quorate.workers.data.image_copies import with_copies
+from quorate.workers.data.owners import Owner, owners_of, read_images
 from quorate.workers.data.train_test_split import PARTS
 
 INVERSE_PENALTIES = (100, 1e3, 10, 1e4, 1)
@@ -39,7 +40,9 @@ def alone(owners: Sequence[Split]) -> float:
 def splits(experiment: Experiment, features: Features, cache: Path) -> list[Split]:
     """The owners' images, split as in a run of the experiment."""
     assert experiment.data is not None
-    owners = read_owners(experiment.data, seed=experiment.seed, cache=cache)
+    images = with_copies(read_images(experiment.data, cache), cache)
+    independent = bool(experiment.privacy and experiment.privacy.is_per_unit)
+    owners = owners_of(images, experiment.data, seed=experiment.seed, independent=independent)
     return [_split(owner, features) for owner in owners.clients.values()]
 
 
@@ -50,7 +53,7 @@ def _split(owner: Owner, features: Features) -> Split:
 
 
 def _fit(owners: Sequence[Split]) -> Callable[[Array], Array]:
-    (x, y), (val_x, val_y) = _joined(owners, "train"), _joined(owners, "val")
+    (x, y), (val_x, val_y) = joined(owners, "train"), joined(owners, "val")
     if len(set(y)) == 1:
         return lambda rows: np.full(len(rows), y[0])
     with warnings.catch_warnings(action="ignore", category=ConvergenceWarning):
@@ -60,7 +63,7 @@ def _fit(owners: Sequence[Split]) -> Callable[[Array], Array]:
     return lambda rows: np.asarray(best.predict(rows))
 
 
-def _joined(owners: Sequence[Split], part: str) -> tuple[Array, Array]:
+def joined(owners: Sequence[Split], part: str) -> tuple[Array, Array]:
     features, labels = zip(*(owner[part] for owner in owners), strict=True)
     return np.concatenate(features), np.concatenate(labels)
 

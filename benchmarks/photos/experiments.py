@@ -24,6 +24,14 @@ CROWD = "100 owners"
 PROMPT_VERSIONS = 3
 """Rounds of a method whose steps pass through the text tower. Twenty take an hour on a CPU."""
 
+EPSILONS, DELTA, DRAWS = (1, 3, 8), 1e-5, 3
+PRIVATE_ARMS: dict[str, Changes] = {
+    "masks, floor 4": {"secure_aggregation": True, "rounds": {"in_flight": 4, "quorum": 4, "floor": 4}},
+    "masks, floor 2": {"secure_aggregation": True, "rounds": {"in_flight": 4, "quorum": 3, "floor": 2}},
+    "no masks": {"rounds": {"in_flight": 4, "quorum": 3, "floor": 2}},
+}
+"""`quorate init` writes the rounds of the last two for four owners."""
+
 BACKBONE = "google/siglip-base-patch16-224"
 DOMAINS = ("art_painting", "cartoon", "photo", "sketch")
 PAPER_ARMS: dict[str, tuple[Changes, int, int]] = {
@@ -37,11 +45,12 @@ PAPER_ARMS: dict[str, tuple[Changes, int, int]] = {
 
 @dataclass(frozen=True)
 class Cell:
-    """One run, and its place in a table."""
+    """One run, and its place in a table. draw: tells runs of one experiment apart, whose noise differs."""
 
     row: str
     column: str
     experiment: Experiment
+    draw: int = 0
 
 
 def recommended(sets: Sequence[Path]) -> Iterator[Cell]:
@@ -59,7 +68,7 @@ def conditions(sets: Sequence[Path]) -> Iterator[Cell]:
 
 def methods(sets: Sequence[Path]) -> Iterator[Cell]:
     """A method that needs public images gets those of the set before, so that it sees no test image."""
-    others = [name for name in plugins.names(FAMILIES["method"]) if name != "logistic"]  # `recommended` runs that
+    others = [name for name in plugins.names(FAMILIES["method"]) if not name.endswith("logistic")]  # in other tables
     for name, (i, folder) in product(others, enumerate(sets)):
         changes: Changes = {"method": name, "evaluate": LAST_ONLY}
         method = plugins.load(FAMILIES["method"], Choice(name=name))
@@ -70,6 +79,18 @@ def methods(sets: Sequence[Path]) -> Iterator[Cell]:
         if method.traits.needs_public:
             changes["public"] = {"name": "folder", "params": {"root": sets[i - 1]}}
         yield Cell(name, folder.name, read(_proposed(folder), None, changes))
+
+
+def privacy(sets: Sequence[Path]) -> Iterator[Cell]:
+    """Only seed 0, because no setting was chosen on its test images."""
+    for draw, folder, epsilon, (arm, changes) in product(range(DRAWS), sets, EPSILONS, PRIVATE_ARMS.items()):
+        yield Cell(f"{epsilon}: {arm}", folder.name, _private(folder, epsilon, changes), draw)
+
+
+def opacus(sets: Sequence[Path]) -> Iterator[Cell]:
+    """The experiments only give the split and the budget."""
+    for folder, epsilon in product(sets, EPSILONS):
+        yield Cell(f"{epsilon}: Opacus", folder.name, _private(folder, epsilon, {}))
 
 
 def icons(sets: Sequence[Path]) -> Iterator[Cell]:
@@ -91,7 +112,7 @@ def paper(pacs: Path) -> Iterator[Cell]:
 
 
 ON_SETS: dict[str, Callable[[Sequence[Path]], Iterator[Cell]]] = {
-    table.__name__: table for table in (recommended, conditions, icons, methods)
+    table.__name__: table for table in (recommended, conditions, icons, methods, privacy, opacus)
 }
 
 
@@ -115,6 +136,14 @@ def _conditions(folder: Path) -> dict[str, Changes]:
         "a quarter absent": {"rounds": {"floor": 1, "max_staleness": 0}, "simulate": {"dropout": 0.25}},
         "secure aggregation": {"rounds": {"quorum": owners, "floor": owners}, "secure_aggregation": True},
     }
+
+
+def _private(folder: Path, epsilon: float, changes: Changes) -> Experiment:
+    """With privacy per image. A set with two domains gets two owners for each, so that all have four."""
+    changes = changes | {"privacy": {"epsilon": epsilon, "delta": DELTA, "unit": "image"}, "evaluate": LAST_ONLY}
+    if _proposed(folder)["rounds"]["in_flight"] == 2:
+        changes["data"] = {"partition": {"name": "by_domain", "params": {"clients_per_domain": 2}}}
+    return read(_proposed(folder), None, changes)
 
 
 def _simulated_owners(count: int, alpha: float) -> Changes:

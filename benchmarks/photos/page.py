@@ -1,11 +1,14 @@
 """Writes docs/photos.md from the measured tables."""
 
+from collections import Counter
 from collections.abc import Iterator, Sequence
+from itertools import product
+from math import sqrt
 from pathlib import Path
-from statistics import fmean
+from statistics import fmean, variance
 
 from benchmarks import machine, markdown
-from benchmarks.photos import experiments
+from benchmarks.photos import experiments, opacus_job, private
 from benchmarks.photos.results import Table, newest
 
 RESULTS, PAGE = machine.ROOT / "benchmarks" / "results", machine.ROOT / "docs" / "photos.md"
@@ -34,6 +37,21 @@ CONDITIONS = f"""\
 The joint model of `logistic` minus pooled, in points. Means of {experiments.CONDITION_SEEDS} seeds; one seed for
 100 owners. *Late*: a round closes without its slowest quarter, or without one of two owners. *Absent*: a quarter of the
 tasks get no answer.
+"""
+
+PRIVACY = f"""\
+## Differential privacy
+
+[Privacy per image](privacy.md#per-image-or-patient) at delta {experiments.DELTA:g}, with four owners and seed 0. Pooled
+without noise has a mean of {{pooled:.1f}}, and zero-shot of {{zero_shot:.1f}}. `quorate init` writes floor 2.
+
+Opacus {private.OPACUS.version} takes {opacus_job.STEPS} full-batch steps on the pooled features, with the clipping norm
+{opacus_job.CLIP}, no bias and, unlike Quorate, no private centring. Validation images choose its learning rate and
+start for each set and epsilon; on trashnet the lowest rate won. Quorate's one setting was tuned on the training and
+validation images of these sets.
+
+Opacus has {opacus_job.DRAWS} draws of the noise. Quorate has {{draws}}, too few to settle 2 points: their
+standard deviation is {{spread}} at the three epsilons.
 """
 
 ICONS = f"""\
@@ -107,6 +125,8 @@ def _sections(folder: Path) -> Iterator[str]:
         rows = {"unchanged": _gaps(main.first_seeds(experiments.CONDITION_SEEDS), "logistic")} if main else {}
         rows |= {row: _gaps(found, row) for row in found.rows}
         yield from (CONDITIONS, _table("", found, rows, "+z.1f"), _place(found))
+    if (found := newest("privacy", folder)) and (peer := newest("opacus", folder)):
+        yield from _privacy(found, peer)
     if found := newest("methods", folder):
         yield from (METHODS, _table("", found, _methods(found, main)), _place(found))
     if found := newest("paper", folder):
@@ -127,6 +147,34 @@ def _recommended(found: Table) -> Rows:
         "personal": "**`logistic`, personal**",
     }
     return {name: found.means("logistic", number) for number, name in names.items()}
+
+
+def _privacy(found: Table, peer: Table) -> Iterator[str]:
+    """The table, and each case in which a masked run is more than 2 points below Opacus."""
+    means = {name: found.means(found.rows[0], name)[-1] for name in ("pooled", "zero_shot")}
+    draws = " or ".join(map(str, sorted(set(Counter((run.row, run.column) for run in found.runs).values()))))
+    spread = ", ".join(f"{_spread(found, epsilon):.1f}" for epsilon in experiments.EPSILONS)
+    yield PRIVACY.format(**means, draws=draws, spread=spread)
+    rows = Rows()
+    for epsilon in experiments.EPSILONS:
+        rows[f"{epsilon}: Opacus"] = peer.means(f"{epsilon}: Opacus", "opacus")
+        rows |= {f"{epsilon}: {arm}": found.means(f"{epsilon}: {arm}", "joint") for arm in experiments.PRIVATE_ARMS}
+    yield _table("epsilon", found, rows)
+    misses = (f"- {arm}: {_misses(rows, arm, found.columns)}\n" for arm in list(experiments.PRIVATE_ARMS)[:2])
+    yield from ("More than 2 points below Opacus (epsilon):\n", "".join(misses), _place(found))
+
+
+def _misses(rows: Rows, arm: str, sets: Sequence[str]) -> str:
+    cells = product(enumerate(sets), experiments.EPSILONS)
+    missed = [f"{name} ({e})" for (i, name), e in cells if rows[f"{e}: {arm}"][i] < rows[f"{e}: Opacus"][i] - 2]
+    return ", ".join(missed) or "none"
+
+
+def _spread(found: Table, epsilon: float) -> float:
+    """The standard deviation over the draws in points, pooled over sets and arms."""
+    cells = product((f"{epsilon}: {arm}" for arm in experiments.PRIVATE_ARMS), found.columns)
+    draws = ([run.numbers["joint"] for run in found.runs if (run.row, run.column) == cell] for cell in cells)
+    return 100 * sqrt(fmean(variance(cell) for cell in draws if len(cell) > 1))
 
 
 def _methods(found: Table, main: Table | None) -> Rows:

@@ -6,7 +6,7 @@ from pathlib import Path
 from statistics import fmean
 
 from benchmarks import process
-from benchmarks.photos import baselines
+from benchmarks.photos import baselines, private
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.run import execute
 from quorate.orchestrator.storage import keys
@@ -27,6 +27,7 @@ class Runner:
     def __init__(self, folder: Path, cache: Path) -> None:
         self.runtime, self.cache, self.numbers = process.runtime(folder, cache), cache, count()
         self.pooled: dict[str, float] = {}
+        self.tuned: dict[str, dict[float, Numbers]] = {}
 
     def last_version(self, experiment: Experiment) -> Numbers:
         """The owners' mean test accuracies, and that of pooled logistic regression."""
@@ -48,6 +49,14 @@ class Runner:
         found = {"held_out": held_out, "domains": fmean([held_out, *best.clients.values()])}
         return found | {"version": best.version, "images": evaluations.examples[domain]}
 
+    def opacus(self, experiment: Experiment) -> Numbers:
+        """The owners' mean test accuracy with Opacus on all their training images, and its settings."""
+        assert experiment.privacy is not None
+        key = _split_key(experiment)
+        if key not in self.tuned:
+            self.tuned[key] = private.opacus(experiment, self._splits(experiment), self._features(experiment))
+        return self.tuned[key][experiment.privacy.epsilon]
+
     def _run(self, experiment: Experiment) -> Outcome:
         name = f"run-{next(self.numbers)}"
         outcome = execute(plan(experiment), self.runtime, name, process.unseen)
@@ -58,14 +67,20 @@ class Runner:
         return outcome
 
     def _pooled(self, experiment: Experiment) -> float:
-        key = experiment.model_dump_json(include={"data", "seed", "model"})
+        key = _split_key(experiment)
         if key not in self.pooled:
             self.pooled[key] = baselines.pooled(self._splits(experiment))
         return self.pooled[key]
 
     def _splits(self, experiment: Experiment) -> list[baselines.Split]:
-        features = _features(experiment.model.backbone.model_dump_json(), self.cache)
-        return baselines.splits(experiment, features, self.cache)
+        return baselines.splits(experiment, self._features(experiment), self.cache)
+
+    def _features(self, experiment: Experiment) -> Features:
+        return _features(experiment.model.backbone.model_dump_json(), self.cache)
+
+
+def _split_key(experiment: Experiment) -> str:
+    return experiment.model_dump_json(include={"data": True, "seed": True, "model": True, "privacy": {"unit"}})
 
 
 @cache
