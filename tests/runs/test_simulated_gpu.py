@@ -172,6 +172,8 @@ def test_a_run_with_little_memory_ends_in_the_same_model(method: str, params: di
 @pytest.mark.parametrize(("objective", "method"), [pair for pair in ABLE if pair != ("captions", "promptfl")])
 def test_an_objective_is_learnt_on_a_gpu(objective: str, method: str, table: Path) -> None:
     asked = painted(method, {})
+    if method == "centralised":
+        asked["rounds"]["versions"] = 4  # it asks one of the three clients at a time
     result = run_and_predict(
         scenes_experiment(table, objective) | {k: asked[k] for k in ("device", "model", "method", "rounds")}
     )
