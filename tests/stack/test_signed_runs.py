@@ -9,12 +9,14 @@ from pathlib import Path
 
 import pytest
 
+from quorate.infra.access.permissions import inbox
 from quorate.infra.access.signatures import WorkerKey
 from quorate.infra.access.worker_stores import Inbox
 from quorate.infra.local.child_process import Child, wait_for
 from quorate.infra.redis_state import client
 from quorate.infra.runtime import connect
 from quorate.infra.settings import Settings
+from quorate.infra.sites.events import EVENTS
 from quorate.orchestrator import run as runs
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.experiment.plan import Plan
@@ -143,6 +145,7 @@ def test_a_run_outlasts_new_keys_and_a_crash_right_after_them(stack: Stack, work
     assert report.privacy.participations == 3
     whole(Commits("rotated", runtime.blobs))
     with client(stack.settings.state_url) as server:
-        assert not server.keys("quorate:inbox:*"), "nothing is left, and no unsigned task was answered"
+        events = {inbox(site, EVENTS) for site in SITES}
+        assert set(server.keys("quorate:inbox:*")) == events, "no answer is left, and no unsigned task was answered"
         denied = {entry["object"] for entry in server.acl_log(128) if entry["reason"] != "auth"}
     assert denied <= {"info", "client|setinfo"}, "a worker needs no more than its user may do"
