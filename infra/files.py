@@ -100,7 +100,8 @@ def read_whole(path: Path, largest: int) -> bytes:
         size = os.fstat(file.fileno()).st_size
         if size > largest:
             raise OSError(errno.EFBIG, f"{size} bytes, at most {largest} are read")
-        return file.read(largest + 1)
+        data = file.read(size + 1)  # `read` reserves as much memory as it is asked for
+        return data if len(data) <= size else data + file.read(largest - size)
 
 
 def lines(path: Path, longest: int) -> Iterator[bytes]:

@@ -78,8 +78,8 @@ class RunCatalog:
     def summary(self, name: str) -> RunTimeline:
         """A run without its rounds, which is quick even for a run with many versions."""
         if self._is_saved(name):
-            report = read_report(FOLDER / name / REPORT)
-            return _timeline(name, TimelineBuilder(read_ends(FOLDER / name)), report=report)
+            builder = TimelineBuilder(read_ends(FOLDER / name))
+            return _timeline(name, builder, report=read_report(FOLDER / name / REPORT))
         versions, commits = self._last_version(name), Commits(name, self.blobs)
         last, final = commits.last(), commits.final()
         events = commits.beginning() if last else []
@@ -106,7 +106,10 @@ class RunCatalog:
         """Whether `runs/` has the result of a run, which has not been resumed since it failed."""
         if not (FOLDER / name / REPORT).exists():
             return False
-        report = read_report(FOLDER / name / REPORT)
+        try:
+            report = read_report(FOLDER / name / REPORT)
+        except ConfigError:  # whoever reads the folder says what is wrong with it
+            return True
         if is_resumable(report.status, report.reason):
             with contextlib.suppress(BlobError, SettingsError):
                 self.blobs.read(keys.experiment(name), limit=LARGEST_EXPERIMENT)

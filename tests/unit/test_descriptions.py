@@ -20,7 +20,8 @@ def test_the_backbone_that_most_sites_hold_is_the_runs() -> None:
 
 def test_a_class_that_the_experiment_does_not_name_is_refused_and_any_is_taken_if_it_names_none() -> None:
     answers: dict[str, Description | str] = {"x": _says("x", classes=("cat", "cow")), "y": _says("y")}
-    assert check_descriptions(answers, ("cat", "dog")).refused == {"x": "the run has no class 'cow'"}
+    reason = "the run has no class 'cow' (a new run can have it: see start_from and model.classes)"
+    assert check_descriptions(answers, ("cat", "dog")).refused == {"x": reason}
     assert not check_descriptions(answers, None).refused
 
 
