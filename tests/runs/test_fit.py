@@ -21,7 +21,6 @@ from quorate.workers.data.backbone_input import read_input
 from quorate.workers.data.lazy_images import LazyImages
 from quorate.workers.execution.resources import Resources
 from quorate.workers.inference.adapter_file import read_adapter
-from quorate.workers.pixels import fast_decoding
 from quorate.workers.pixels.decoding import decode
 from quorate.workers.plugins import load
 from quorate.workers.setting import agree
@@ -70,8 +69,7 @@ def test_every_reader_has_the_pixels_of_open_clip(fit):
     for size in ((96, 31), (31, 96)):
         decode(FILES[0].read_bytes()).resize(size).save(path := Path("x.jpg"))
         expected = clip.preprocess(decode(path.read_bytes()))
-        fast = clip.transform.scaled(fast_decoding.resized(path, path.read_bytes(), clip.transform))
-        assert torch.equal(read_input(path, clip)[1], expected) and np.array_equal(fast, expected)
+        assert torch.equal(read_input(path, clip)[1], expected)
 
 
 def test_predict_the_script_and_onnx_see_the_whole_image_and_no_tag_is_stored(monkeypatch):

@@ -15,7 +15,7 @@ import pytest
 from pydicom import encaps, pixels, uid
 
 from quorate.schemas.errors import DataError
-from quorate.workers.pixels import decoding, fast_decoding, image_files
+from quorate.workers.pixels import decoding, image_files
 from quorate.workers.pixels.decoding import decode
 from quorate.workers.pixels.decoding_processes import DecodingProcesses
 from quorate.workers.pixels.image_files import Header
@@ -171,7 +171,6 @@ def test_every_reader_gives_the_same_pixels(tmp_path: Path) -> None:
     path, transform = tmp_path / "IM1", ImageTransform(16, False, "bicubic", (0.0,) * 3, (1.0,) * 3)
     path.write_bytes((SHIPPED / "MR_small_jpeg_ls_lossless.dcm").read_bytes())
     expected = transform.resized(decode(path.read_bytes()))
-    assert np.array_equal(fast_decoding.resized(path, path.read_bytes(), transform), expected)
     with DecodingProcesses() as processes:
         assert np.array_equal(processes.read_resized(path, transform)[1], expected)
 

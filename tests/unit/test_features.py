@@ -24,7 +24,6 @@ from quorate.workers.data.encoding_progress import REPORT_EVERY_S, EncodingRate,
 from quorate.workers.data.feature_cache import claims
 from quorate.workers.data.feature_cache.sqlite_store import SqliteStore
 from quorate.workers.data.features import Features
-from quorate.workers.pixels import decoding_processes
 from quorate.workers.pixels.image_files import decode, read
 from quorate.workers.plugins import load
 from tests.support.odd_images import picture, png, saved
@@ -57,16 +56,14 @@ def test_many_files_are_decoded_in_other_processes_with_the_same_features(
     assert there.encodes == here.encodes == len(paths) and torch.equal(there.features, here.features)
 
 
-def test_on_two_cores_threads_decode_many_files_with_the_extra_fast(
+def test_on_two_cores_threads_decode_many_files(
     tmp_path: Path, paths: list[Path], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     tiny = load("quorate.workers.models", Choice(name="tiny"))
     few = Features(tiny, tmp_path / "few").images(paths)
-    decoding_processes.fastest_decoder()  # compares itself with Pillow
     monkeypatch.setattr(features, "MANY_FILES", len(paths))
     monkeypatch.setattr(os, "cpu_count", lambda: 2)
     monkeypatch.setattr(subprocess, "Popen", lambda *_, **__: pytest.fail("a process was started"))
-    monkeypatch.setattr(Image.Image, "resize", lambda *_: pytest.fail("Pillow resized"))
     assert torch.equal(Features(tiny, tmp_path / "many").images(paths).features, few.features)
 
 

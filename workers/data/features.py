@@ -28,7 +28,7 @@ from quorate.workers.data.feature_cache.claims import EncodingClaims
 from quorate.workers.data.feature_cache.sqlite_store import Read
 from quorate.workers.data.prefetch import decoder_count, decoders, prefetch, run_to_end
 from quorate.workers.models._base import Backbone
-from quorate.workers.pixels.decoding_processes import DecodingProcesses, Reader, read_fastest, read_resized
+from quorate.workers.pixels.decoding_processes import DecodingProcesses, Reader, read_resized
 from quorate.workers.pixels.image_files import read
 from quorate.workers.plugins import with_defaults
 
@@ -49,7 +49,7 @@ FEW_FILES = 16
 """Up to this number, reading the files takes less time than starting threads for it."""
 
 MANY_FILES = 1000
-"""From this number on, processes that decode, or the extra `fast`, may save more time than their start takes."""
+"""From this number on, processes that decode may save more time than their start takes."""
 
 FEW_CORES = 2
 """Up to this number, threads decode faster than processes."""
@@ -232,9 +232,7 @@ def _mean_direction(rows: torch.Tensor) -> bytes:
 
 def _reader(files: int, processes: DecodingProcesses) -> Reader:
     """The fastest way to decode so many files on this machine."""
-    if files < MANY_FILES:
-        return read_resized
-    return read_fastest if decoder_count() <= FEW_CORES else processes.read_resized
+    return read_resized if files < MANY_FILES or decoder_count() <= FEW_CORES else processes.read_resized
 
 
 def _key(path: Path) -> str:

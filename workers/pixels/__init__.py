@@ -1,6 +1,6 @@
 """From an image file to the pixels that a backbone takes. `data` and `models` both build on this package.
 
 image_files         opens image files; decoding turns their bytes into pixels, with dicom, bit_depth and other_formats
-image_transform     resizes and scales pixels; fast_decoding and resampling give the same pixels in less time
+image_transform     resizes and scales pixels
 decoding_processes  does both for many files
 """

@@ -12,10 +12,8 @@ import signal
 import subprocess
 import sys
 import threading
-import time
 from collections.abc import Callable
 from contextlib import ExitStack, suppress
-from functools import cache
 from pathlib import Path
 from typing import IO, cast
 
@@ -30,7 +28,7 @@ KEEP_MEMORY = {"MALLOC_TOP_PAD_": str(16 * 2**20)}
 """glibc would give the memory of each image back to the system, and get new pages for the next one (mallopt(3))."""
 
 COMPILE_AFTER_S = 3.0
-"""CPU seconds after which a process changes to the extra `fast`. Loading that takes 0.9 s, more the first time."""
+"""Has no effect any more, like the argument `compile_after_s`."""
 
 Resized = tuple[str, Bytes]
 """The sha256 of an image file, and its pixels in the size of a model, uint8 (3, size, size)."""
@@ -43,7 +41,7 @@ Decoder = Callable[[Path, bytes, ImageTransform], Bytes]
 
 
 def with_pillow(path: Path, data: bytes, transform: ImageTransform) -> Bytes:
-    """The decoder that needs no extra."""
+    """Decode and resize an image."""
     return transform.resized(decode(path, data))
 
 
@@ -53,20 +51,12 @@ def read_resized(path: Path, transform: ImageTransform, decoder: Decoder = with_
     return hashlib.sha256(data).hexdigest(), decoder(path, data, transform)
 
 
-def read_fastest(path: Path, transform: ImageTransform) -> Resized:
-    """The same with the fastest decoder, which the first call loads."""
-    return read_resized(path, transform, fastest_decoder())
-
-
-@cache
 def fastest_decoder() -> Decoder:
-    """That of the extra `fast` if it works here and gives the same pixels, or else Pillow."""
-    with suppress(Exception):  # a package is missing or does not fit numpy, or Numba cannot keep what it compiles
-        from quorate.workers.pixels import fast_decoding  # noqa: PLC0415
-
-        if fast_decoding.agrees_with_pillow():
-            return fast_decoding.resized
+    """Pillow. Earlier releases had another decoder."""
     return with_pillow
+
+
+read_fastest = read_resized
 
 
 class DecodingProcesses(ExitStack):
@@ -74,7 +64,7 @@ class DecodingProcesses(ExitStack):
 
     def __init__(self, compile_after_s: float = COMPILE_AFTER_S) -> None:
         super().__init__()
-        self._own, self._compile_after_s = threading.local(), compile_after_s
+        self._own = threading.local()
 
     def read_resized(self, path: Path, transform: ImageTransform) -> Resized:
         """The same as the function, computed by this thread's process. Raises DataError, also if the process ends."""
@@ -97,7 +87,7 @@ class DecodingProcesses(ExitStack):
         folders = os.pathsep.join(map(os.path.abspath, sys.path))
         try:
             process = subprocess.Popen(
-                [sys.executable, "-P", "-m", __name__, str(self._compile_after_s)],
+                [sys.executable, "-P", "-m", __name__],
                 stdin=subprocess.PIPE,
                 stdout=subprocess.PIPE,
                 env=os.environ | ONE_THREAD | KEEP_MEMORY | {"PYTHONPATH": folders},
@@ -134,25 +124,23 @@ def _end(process: "subprocess.Popen[bytes]") -> None:
     process.wait()
 
 
-def _answer(request: tuple[Path, ImageTransform] | None, decoder: Decoder) -> Resized | DataError | None:
+def _answer(request: tuple[Path, ImageTransform] | None) -> Resized | DataError | None:
     try:
-        return read_resized(*request, decoder) if request else None
+        return read_resized(*request) if request else None
     except DataError as e:
         return e
 
 
-def main(compile_after_s: float) -> None:
+def main(compile_after_s: float = COMPILE_AFTER_S) -> None:
     """Answer requests from standard input until it ends."""
     for number in (signal.SIGINT, signal.SIGTERM):  # may reach a whole group, and a worker first ends its task
         signal.signal(number, signal.SIG_IGN)
     with os.fdopen(os.dup(sys.stdout.fileno()), "wb") as answers, suppress(EOFError, BrokenPipeError):
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())  # for a library that prints
         while True:
-            request = pickle.load(sys.stdin.buffer)
-            decoder = fastest_decoder() if time.process_time() >= compile_after_s else with_pillow
-            pickle.dump(_answer(request, decoder), answers, protocol=5)
+            pickle.dump(_answer(pickle.load(sys.stdin.buffer)), answers, protocol=5)
             answers.flush()
 
 
 if __name__ == "__main__":
-    main(float(sys.argv[1]))
+    main()
