@@ -1,13 +1,14 @@
 """`quorate export`: the result of a run as a folder for open_clip."""
 
 from pathlib import Path
+from typing import Any
 
 import click
 
 from quorate.infra import logs
 from quorate.orchestrator.api.starting_message import print_starting
-from quorate.orchestrator.cli.options import BEST, CLIENT, FILE, GROUP, PLUGIN, SITE, WEIGHTS
-from quorate.orchestrator.cli.result_options import VERSION, result_folder
+from quorate.orchestrator.cli.options import FILE
+from quorate.orchestrator.cli.result_options import MODEL, result_folder
 from quorate.orchestrator.export.result_lookup import Wanted
 
 
@@ -15,34 +16,19 @@ from quorate.orchestrator.export.result_lookup import Wanted
 @click.argument("run")
 @click.option("--to", required=True, type=FILE, metavar="DIR", help="The new folder.")
 @click.option("--onnx", is_flag=True, help="Also write model.onnx, and check it with onnxruntime.")
-@BEST
-@VERSION
-@GROUP
-@CLIENT
-@SITE
-@WEIGHTS
-@PLUGIN
-def export(  # noqa: PLR0917 (click names each)
-    run: str,
-    to: Path,
-    onnx: bool,
-    best: bool,
-    version: int | None,
-    group: str | None,
-    client: str | None,
-    site: Path | None,
-    weights: Path | None,
-    plugins: tuple[str, ...],
+@MODEL
+def export(
+    run: str, to: Path, onnx: bool, group: str | None, weights: Path | None, plugins: tuple[str, ...], **choice: Any
 ) -> None:
     """Write the result of RUN into a folder that needs open_clip but not Quorate, with a model card."""
     print_starting(None)
     from quorate.orchestrator.export import bundle  # noqa: PLC0415
 
     logs.setup("error")
-    with result_folder(Wanted(run, version, best, client, site)) as found:
+    with result_folder(wanted := Wanted(run, **choice)) as found:
         personal = bundle.export(
-            found.run, to, group=group, client=client, weights=weights, plugins=plugins, best=found.best, site=site,
-            onnx=onnx,
+            found.run, to, group=group, client=wanted.client, weights=weights, plugins=plugins, best=found.best,
+            site=wanted.site, onnx=onnx,
         )  # fmt: skip
     click.echo(f"{to}/ holds {', '.join(sorted(p.name for p in to.iterdir()))}")
     if personal:

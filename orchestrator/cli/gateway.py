@@ -1,9 +1,7 @@
 """`quorate gateway`: TLS on one public port, in front of the Redis and the S3 of the settings."""
 
 import os
-from collections.abc import Callable
 from pathlib import Path
-from typing import Any, TypeVar
 
 import click
 
@@ -11,23 +9,19 @@ from quorate.infra.settings import read
 from quorate.infra.sites.address import HostPort
 from quorate.infra.sites.gateway import Gateway
 from quorate.orchestrator.cli.keys import key_folder
+from quorate.orchestrator.cli.options import together
 from quorate.schemas.errors import ConfigError, SettingsError
 
-F = TypeVar("F", bound=Callable[..., Any])
 PEM = click.Path(dir_okay=False, path_type=Path)
 
 
-def gateway_options(command: F) -> F:
-    """Add the options that describe a gateway."""
-    options = (
-        click.option("--public", metavar="HOST[:PORT]", help="Let sites connect to this address with TLS (port 443)."),
-        click.option("--listen", metavar="IP[:PORT]", help="Listen here, not on the public port of all addresses."),
-        click.option("--certificate", type=PEM, help="Your own certificate and its chain, instead of a private CA."),
-        click.option("--key", type=PEM, help="The key of --certificate, if it is in another file."),
-    )
-    for option in reversed(options):
-        command = option(command)
-    return command
+gateway_options = together(
+    click.option("--public", metavar="HOST[:PORT]", help="Let sites connect to this address with TLS (port 443)."),
+    click.option("--listen", metavar="IP[:PORT]", help="Listen here, not on the public port of all addresses."),
+    click.option("--certificate", type=PEM, help="Your own certificate and its chain, instead of a private CA."),
+    click.option("--key", type=PEM, help="The key of --certificate, if it is in another file."),
+)
+"""The options that describe a gateway."""
 
 
 def make_gateway(keys: Path, public: str, listen: str | None, certificate: Path | None, key: Path | None) -> Gateway:

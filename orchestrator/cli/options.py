@@ -1,13 +1,17 @@
 """Types and options that several commands share."""
 
+from collections.abc import Callable
+from functools import reduce
 from pathlib import Path
-from typing import Any
+from typing import Any, TypeVar
 
 import click
 from pydantic import TypeAdapter, ValidationError
 
 from quorate.orchestrator.experiment.shipped import shipped
 from quorate.schemas.base import TypedName
+
+F = TypeVar("F", bound=Callable[..., Any])
 
 
 class SiteName(click.ParamType[str]):
@@ -29,6 +33,11 @@ class ExperimentFile(click.Path):
     def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Any:
         """The path of the file."""
         return shipped(str(value)) or super().convert(value, param, ctx)
+
+
+def together(*options: Callable[[Any], Any]) -> Callable[[F], F]:
+    """One decorator that adds these options to a command, in this order."""
+    return lambda command: reduce(lambda inner, option: option(inner), reversed(options), command)
 
 
 FILE = click.Path(path_type=Path)

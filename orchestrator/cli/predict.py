@@ -10,16 +10,14 @@ import click
 
 from quorate.infra import logs, settings
 from quorate.orchestrator.api.starting_message import print_starting
-from quorate.orchestrator.cli.options import BEST, CLIENT, FILE, GROUP, PLUGIN, SITE, WEIGHTS
-from quorate.orchestrator.cli.result_options import VERSION, result_folder
+from quorate.orchestrator.cli.options import FILE
+from quorate.orchestrator.cli.result_options import MODEL, result_folder
 from quorate.orchestrator.export.result_lookup import Wanted
 from quorate.orchestrator.formatting import path_text, percent, print_error
 from quorate.orchestrator.storage.run_folder import find_best
-from quorate.schemas.adapter import AdapterFacts
 from quorate.schemas.errors import DataError
 
 if TYPE_CHECKING:
-    from quorate.workers.inference.adapter_file import Adapter
     from quorate.workers.inference.classifier import Classifier
 
 WIDEST_PATH = 48
@@ -35,26 +33,9 @@ MAX_NAMED = 10
 @click.option("--top", default=3, show_default=True, type=click.IntRange(1), help="Classes per image.")
 @click.option("--text", "texts", multiple=True, help="A text to choose from, after training on captions. Repeat it.")
 @click.option("--json", "as_json", is_flag=True, help="Print one JSON document.")
-@BEST
-@VERSION
-@GROUP
-@CLIENT
-@SITE
-@WEIGHTS
-@PLUGIN
-def predict(  # noqa: PLR0917 (click names each)
-    adapter: Path,
-    images: tuple[Path, ...],
-    top: int,
-    texts: tuple[str, ...],
-    as_json: bool,
-    best: bool,
-    version: int | None,
-    group: str | None,
-    client: str | None,
-    site: Path | None,
-    weights: Path | None,
-    plugins: tuple[str, ...],
+@MODEL
+def predict(
+    adapter: Path, images: tuple[Path, ...], top: int, texts: tuple[str, ...], as_json: bool, **choice: Any
 ) -> None:
     """Print the likeliest classes of IMAGES (files or folders) by an ADAPTER (a file or a run).
 
@@ -63,18 +44,13 @@ def predict(  # noqa: PLR0917 (click names each)
     The exit code is 1 if an image cannot be read.
     """
     print_starting(None, quiet=as_json)
-    from quorate.workers.device import use_exact_arithmetic  # noqa: PLC0415
-    from quorate.workers.inference.classifier import classifier  # noqa: PLC0415
     from quorate.workers.pixels.decoding import FORMAT_NAMES, find_images  # noqa: PLC0415
 
     logs.setup("error")
     paths, others = find_images(images)
     if not paths:
         raise DataError(f"there is no image in {images[0]}", hint=FORMAT_NAMES)
-    read = _read_adapter(Wanted(str(adapter), version, best, client, site), group, plugins, weights)
-    _note_personal_models(read.facts, plugins)
-    use_exact_arithmetic()
-    model = classifier(read, settings.read().cache, plugins).among(texts)
+    model = _load(adapter, **choice).among(texts)
     unreadable = _print_json(model, paths, others, top) if as_json else _print_text(model, paths, top)
     if others:
         names = ", ".join(map(path_text, others[:MAX_NAMED])) + (", ..." if len(others) > MAX_NAMED else "")
@@ -83,20 +59,21 @@ def predict(  # noqa: PLR0917 (click names each)
         sys.exit(1)
 
 
-def _read_adapter(wanted: Wanted, group: str | None, plugins: tuple[str, ...], weights: Path | None) -> "Adapter":
-    from quorate.orchestrator.export.client_model import chosen  # noqa: PLC0415
+def _load(
+    adapter: Path, group: str | None, weights: Path | None, plugins: tuple[str, ...], **choice: Any
+) -> "Classifier":
+    from quorate.orchestrator.export.client_model import chosen, has_personal_models  # noqa: PLC0415
+    from quorate.workers.device import use_exact_arithmetic  # noqa: PLC0415
     from quorate.workers.inference.adapter_file import with_weights  # noqa: PLC0415
+    from quorate.workers.inference.classifier import classifier  # noqa: PLC0415
 
-    with result_folder(wanted) as found:
+    with result_folder(wanted := Wanted(str(adapter), **choice)) as found:
         path = find_best(Path(found.run)) if found.best else Path(found.run)
-        return with_weights(chosen(path, group, wanted.client, plugins, wanted.site), weights)
-
-
-def _note_personal_models(facts: AdapterFacts, plugins: tuple[str, ...]) -> None:
-    from quorate.orchestrator.export.client_model import has_personal_models  # noqa: PLC0415
-
-    if facts.client is None and has_personal_models(facts.method.name, plugins):
-        print_error(f"this is the shared model, but {facts.method.name} trains personal ones: --client takes one")
+        read = with_weights(chosen(path, group, wanted.client, plugins, wanted.site), weights)
+    if read.facts.client is None and has_personal_models(read.facts.method.name, plugins):
+        print_error(f"this is the shared model, but {read.facts.method.name} trains personal ones: --client takes one")
+    use_exact_arithmetic()
+    return classifier(read, settings.read().cache, plugins)
 
 
 class _Prediction(NamedTuple):
