@@ -15,11 +15,13 @@ from queue import Empty, SimpleQueue
 from typing import Any, Protocol
 from urllib.parse import parse_qs, urlsplit
 
+from billiard import current_process
 from celery import Celery, Task, signals
 from celery.apps import worker as celery_worker
 from celery.events import EventDispatcher
 from celery.exceptions import SoftTimeLimitExceeded, TimeLimitExceeded
 from celery.platforms import EX_OK
+from celery.worker import state
 from kombu.connection import Connection
 from kombu.utils.url import maybe_sanitize_url
 from pydantic import ValidationError
@@ -198,7 +200,8 @@ def run_worker(app: App, *, name: str, queue: str, processes: int) -> int:
     )
     node.start()
     # A cold shutdown is normal here, but Celery counts it as a failure.
-    return EX_OK if node.exitcode in (None, EX_OK) or _was_signalled() else int(node.exitcode)
+    was_signalled = state.should_stop == EX_OK or state.should_terminate is not None
+    return EX_OK if node.exitcode in (None, EX_OK) or was_signalled else int(node.exitcode)
 
 
 class _Execute(Task):  # type: ignore[misc]
@@ -254,8 +257,6 @@ def _report_waiting(handler: TaskHandler, fresh: "SimpleQueue[str]") -> None:
 
 
 def _waiting() -> set[str]:
-    from celery.worker import state  # noqa: PLC0415
-
     try:
         return {request.id for request in set(state.reserved_requests) - set(state.active_requests)}
     except RuntimeError:  # the set changed during the iteration, so try again next time
@@ -263,15 +264,7 @@ def _waiting() -> set[str]:
 
 
 def _child() -> int:
-    from billiard import current_process  # noqa: PLC0415
-
     return int(getattr(current_process(), "index", 0) or 0)
-
-
-def _was_signalled() -> bool:
-    from celery.worker import state  # noqa: PLC0415
-
-    return state.should_stop == EX_OK or state.should_terminate is not None
 
 
 def _log_signal(message: str, *_: Any) -> None:

@@ -19,6 +19,7 @@ from quorate.orchestrator.api.starting_message import print_starting
 from quorate.orchestrator.experiment.shipped import shipped
 from quorate.orchestrator.export.result_lookup import Wanted, find_result
 from quorate.orchestrator.formatting import print_error
+from quorate.orchestrator.reports import comparison
 from quorate.orchestrator.storage import run_folder
 from quorate.orchestrator.storage.journal import read_journal
 from quorate.schemas.errors import Cancelled, ConfigError, RunFailed
@@ -134,8 +135,6 @@ def compare(runs: str | Path | Result | Iterable[str | Path | Result]) -> Compar
     Raises ConfigError, also if scipy is missing.
     """
     require_extra("a comparison", "scipy")
-    from quorate.orchestrator.reports import comparison  # noqa: PLC0415
-
     several = [runs] if isinstance(runs, str | Path | Result) else runs
     results = [run if isinstance(run, Result) else load(run) for run in several]
     if not results:

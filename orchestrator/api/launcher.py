@@ -2,7 +2,7 @@
 
 import threading
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, closing, contextmanager
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -24,6 +24,8 @@ from quorate.orchestrator.experiment.defaults import with_defaults
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.formatting import print_error
 from quorate.orchestrator.monitoring import progress_display
+from quorate.orchestrator.monitoring.mlflow import MlflowWriter
+from quorate.orchestrator.monitoring.tensorboard import ScalarWriter
 from quorate.orchestrator.privacy import key_holder_client
 from quorate.orchestrator.storage import outages, run_folder
 from quorate.orchestrator.storage.commits import Commits
@@ -34,6 +36,7 @@ from quorate.schemas.experiment import Experiment
 from quorate.schemas.report import Report
 from quorate.schemas.run_records import Event
 from quorate.workers.data import encoding_progress
+from quorate.workers.execution.worker import Worker
 
 RESUME_WAIT_S = 60.0
 """How long `--resume` waits for another loop's lease."""
@@ -81,7 +84,7 @@ def launch(
         stack.enter_context(interrupts)
         display = progress_display.ProgressDisplay(experiment, name, console, plan.versions, verbose=verbose)
         stack.enter_context(display)
-        exporters = stack.enter_context(_exporters(plan, name, environment, Commits(name, runtime.blobs)))
+        exporters = list(_exporters(plan, name, environment, Commits(name, runtime.blobs), stack))
         reporter = Reporter(name, plan.versions, callback, interrupts)
         stack.enter_context(encoding_progress.reporting_to(_call_each(display.encoded, reporter.encoded)))
         observers = [observer(plan)] if observer else []
@@ -169,30 +172,20 @@ def _call_each(*listeners: Callable[[T], None]) -> Callable[[T], None]:
     return call
 
 
-@contextmanager
-def _exporters(plan: Plan, name: str, environment: Settings, commits: Commits) -> Iterator[list[Watcher]]:
+def _exporters(plan: Plan, name: str, environment: Settings, commits: Commits, stack: ExitStack) -> Iterator[Watcher]:
     """Watchers for Prometheus, TensorBoard and MLflow, if the environment asks for them. Raises ConfigError."""
-    watchers: list[Watcher] = []
-    with ExitStack() as stack:
-        if environment.metrics_address is not None:
-            from quorate.orchestrator.monitoring.prometheus import Metrics, serve  # noqa: PLC0415
+    if environment.metrics_address is not None:
+        from quorate.orchestrator.monitoring.prometheus import Metrics, serve  # noqa: PLC0415
 
-            metrics = Metrics(name, plan.experiment, plan.versions)
-            stack.enter_context(serve(metrics, environment.metrics_address))
-            watchers.append(metrics.watch)
-        if environment.tensorboard:
-            from quorate.orchestrator.monitoring.tensorboard import ScalarWriter  # noqa: PLC0415
-
-            scalars = ScalarWriter(Path(environment.tensorboard) / name, commits.journal)
-            stack.callback(scalars.close)
-            watchers.append(scalars.watch)
-        if environment.mlflow:
-            from quorate.orchestrator.monitoring.mlflow import MlflowWriter  # noqa: PLC0415
-
-            tracker = MlflowWriter(environment.mlflow, name, commits.journal, with_defaults(plan))
-            stack.callback(tracker.close)
-            watchers.append(tracker.watch)
-        yield watchers
+        metrics = Metrics(name, plan.experiment, plan.versions)
+        stack.enter_context(serve(metrics, environment.metrics_address))
+        yield metrics.watch
+    if environment.tensorboard:
+        scalars = ScalarWriter(Path(environment.tensorboard) / name, commits.journal)
+        yield stack.enter_context(closing(scalars)).watch
+    if environment.mlflow:
+        tracker = MlflowWriter(environment.mlflow, name, commits.journal, with_defaults(plan))
+        yield stack.enter_context(closing(tracker)).watch
 
 
 @contextmanager
@@ -212,7 +205,6 @@ def _local_worker(environment: Settings, interrupts: Interrupts) -> WorkerFactor
     """The worker in this process, if the bus is `local:`."""
     if not environment.bus.startswith("local:"):
         return None
-    from quorate.workers.execution.worker import Worker  # noqa: PLC0415
 
     def make_worker(stream: Stream, state: StateStore) -> Callable[[str], None]:
         worker = Worker(name="here", stream=interrupts.guard(stream), state=state, cache=environment.cache)

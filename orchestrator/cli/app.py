@@ -9,7 +9,6 @@ import io
 import os
 import signal
 import sys
-from typing import Any
 
 import click
 
@@ -93,7 +92,7 @@ def main() -> None:
 
 def program(command: click.Command) -> None:
     """Run a command as a program of its name: an error is one line on stderr and an exit code."""
-    signal.signal(signal.SIGTERM, _terminate)
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
     for stream in (sys.stdout, sys.stderr):
         if isinstance(stream, io.TextIOWrapper):
             stream.reconfigure(errors="backslashreplace")  # print `\u4e00` where the encoding lacks a letter
@@ -119,10 +118,6 @@ def program(command: click.Command) -> None:
     except (KeyboardInterrupt, click.Abort):
         print_error("interrupted", name)
         sys.exit(130)
-
-
-def _terminate(number: int, frame: Any) -> None:
-    raise KeyboardInterrupt
 
 
 if __name__ == "__main__":

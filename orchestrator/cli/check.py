@@ -16,6 +16,7 @@ from quorate.infra.access.signatures import POOL
 from quorate.infra.formats.yaml_files import read_mapping
 from quorate.infra.runtime import connect_worker
 from quorate.infra.settings import Settings, current_worker_key
+from quorate.infra.sites import joining
 from quorate.infra.sites.invitation import Invitation
 from quorate.orchestrator.api.findings import Findings
 from quorate.orchestrator.api.starting_message import print_starting
@@ -78,8 +79,6 @@ def _check_site(path: Path, environment: Settings) -> int:
 
 def _check_connection(path: Path, environment: Settings, findings: Findings) -> Invitation | None:
     """Connect as the worker would, if the site has joined or its settings are loaded. Returns its credentials."""
-    from quorate.infra.sites import joining  # noqa: PLC0415
-
     credentials = joining.stored_credentials(path.parent / joining.CREDENTIALS)
     member = (current_worker_key() or "").partition(":")[0]
     try:

@@ -9,6 +9,7 @@ from quorate.infra import settings
 from quorate.infra.settings import require_extra
 from quorate.orchestrator import formatting
 from quorate.orchestrator.cli.options import JSON
+from quorate.orchestrator.reports import comparison
 from quorate.orchestrator.reports.comparison_text import print_comparison
 from quorate.orchestrator.reports.html.file import write_comparison
 from quorate.orchestrator.reports.run_catalog import RunCatalog
@@ -29,8 +30,6 @@ def compare(names: tuple[str, ...], as_json: bool, html: str | None) -> None:
 def compare_runs(names: Sequence[str], *, as_json: bool, page: Path | None = None) -> None:
     """Print a comparison. Raises ConfigError for a run that does not exist or cannot be compared."""
     require_extra("a comparison", "scipy")
-    from quorate.orchestrator.reports import comparison  # noqa: PLC0415
-
     catalog = RunCatalog(settings.read())
     journals = {valid_run_name(name): catalog.events(name) for name in names}
     result = comparison.compare(journals)

@@ -24,6 +24,7 @@ from quorate.orchestrator.api.findings import Findings
 from quorate.orchestrator.cli.options import FILE
 from quorate.orchestrator.formatting import plain, print_error
 from quorate.schemas.errors import ConfigError, DataError, StoreUnavailable
+from quorate.workers import celery_worker
 from quorate.workers.governance.site_file import SITE_FILE
 
 RETRY_S = 2.0
@@ -50,8 +51,6 @@ def join(invitation: Path | None, images: Path | None, health: bool) -> None:
     click.echo(f"{credentials.site} is connected to {credentials.address} with TLS. Ctrl-C stops it.")
     if credentials.role == "key-holder":
         return _hold_keys(credentials)
-    from quorate.workers import celery_worker  # noqa: PLC0415
-
     sys.exit(celery_worker.main(pool=False, site=credentials.site, data=SITE_FILE))
 
 

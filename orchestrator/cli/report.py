@@ -12,6 +12,7 @@ from quorate.orchestrator.api.functions import load
 from quorate.orchestrator.cli.options import FILE
 from quorate.orchestrator.cli.runs import warn_if_incomplete
 from quorate.orchestrator.monitoring.mlflow import write as write_to_mlflow
+from quorate.orchestrator.monitoring.tensorboard import write as write_scalars
 from quorate.orchestrator.reports import plain_text, site_results
 from quorate.orchestrator.reports.html.file import write_page
 from quorate.orchestrator.reports.run_catalog import RunCatalog
@@ -52,7 +53,8 @@ def report(
     if is_plain and (own := _only_at_site(catalog, name)):
         site_results.print_scores(own, formatting.stdout())
     elif tensorboard is not None:
-        _write_scalars(catalog, name, tensorboard)
+        write_scalars(catalog.events(name), tensorboard)
+        click.echo(f"wrote {tensorboard}/; tensorboard --logdir {tensorboard}", err=True)
     elif mlflow is not None:
         write_to_mlflow(catalog.events(name), mlflow, name)
         click.echo(f"logged {name} to MLflow", err=True)
@@ -100,10 +102,3 @@ def _write_page(catalog: RunCatalog, name: str, path: Path, pictures: str | None
     else:
         load(name).report(path, pictures=pictures or True)
     click.echo(f"wrote {path} ({formatting.size(path.stat().st_size)})", err=True)
-
-
-def _write_scalars(catalog: RunCatalog, name: str, folder: Path) -> None:
-    from quorate.orchestrator.monitoring import tensorboard  # noqa: PLC0415
-
-    tensorboard.write(catalog.events(name), folder)
-    click.echo(f"wrote {folder}/; tensorboard --logdir {folder}", err=True)

@@ -16,7 +16,6 @@ from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
-from types import FrameType
 from typing import IO
 
 import click
@@ -39,9 +38,10 @@ from quorate.infra.site_access import UP_FOLDER, SiteAccess, is_public, write_en
 from quorate.orchestrator.cli.gateway import gateway_options
 from quorate.orchestrator.cli.options import SiteName
 from quorate.orchestrator.cli.up_sites import Federation, key_holder_option
-from quorate.orchestrator.formatting import counted
+from quorate.orchestrator.formatting import counted, print_lines
 from quorate.orchestrator.status_line import Status
 from quorate.schemas.errors import ConfigError
+from quorate.workers import celery_worker
 
 FOLDER = UP_FOLDER
 READY_S = 900.0
@@ -124,7 +124,7 @@ def up(workers: int | None, sites: tuple[str, ...], signed: bool, **given: str |
             flower, env = _start_all(stack, federation, workers, stopped)
         if not stopped.is_set():
             _welcome(out, stack, env, flower)
-            _print(out, *_next_steps(federation, sites))
+            print_lines(out, "\n".join(_next_steps(federation, sites)))
         if not _watch(stack, stopped, out, flower):
             sys.exit(1)
 
@@ -228,8 +228,6 @@ def _start_s3_and_load(stack: Stack, access: SiteAccess | None, *, loads: bool) 
     with ThreadPoolExecutor(1) as thread:
         storage = thread.submit(start_storage)
         if FORKS and loads:
-            from quorate.workers import celery_worker  # noqa: PLC0415
-
             celery_worker.load()
     return storage.result()
 
@@ -239,13 +237,7 @@ def _worker(stack: Stack, number: int, env: dict[str, str]) -> Child:
     if not FORKS:
         return stack.start_command(name, "worker", "--pool", env=env)
     (stack.folder / f"{name}.log").unlink(missing_ok=True)  # an old `ready` must not count
-    return stack.add(fork(name, _serve_pool, stack.folder, env=env))
-
-
-def _serve_pool() -> None:
-    from quorate.workers import celery_worker  # noqa: PLC0415
-
-    sys.exit(celery_worker.run(["--pool"]))
+    return stack.add(fork(name, lambda: sys.exit(celery_worker.run(["--pool"])), stack.folder, env=env))
 
 
 def _has_logged(child: Child, event: str, stopped: threading.Event) -> bool:
@@ -273,10 +265,6 @@ def _next_steps(federation: Federation | None, sites: tuple[str, ...]) -> list[s
     if federation and federation.gateway:
         command = "quorate submit EXPERIMENT.yaml"
     return [*lines, "", f"In another shell:  {command}", "Ctrl-C stops all of it."]
-
-
-def _print(out: Console, *lines: str) -> None:
-    out.print("\n".join(lines), markup=False, highlight=False, soft_wrap=True)
 
 
 def _watch(stack: Stack, stopped: threading.Event, out: Console, flower: Flower) -> bool:
@@ -311,12 +299,8 @@ def _exclusive(folder: Path) -> Iterator[int]:
 @contextmanager
 def _stop_signal() -> Iterator[threading.Event]:
     """An event that SIGINT, SIGTERM and SIGHUP set while the block runs."""
-    stopped = threading.Event()
-
-    def handler(_: int, __: FrameType | None) -> None:
-        stopped.set()
-
-    previous = {s: signal.signal(s, handler) for s in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)}
+    stopped, signals = threading.Event(), (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
+    previous = {number: signal.signal(number, lambda *_: stopped.set()) for number in signals}
     try:
         yield stopped
     finally:

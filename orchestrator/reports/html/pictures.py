@@ -12,6 +12,8 @@ from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.names import reading
 from quorate.schemas.splits import SplitRecord
+from quorate.workers.data.owners import read_images
+from quorate.workers.data.run_split import Splitter, as_in_0_3
 from quorate.workers.pixels.decoding import FORMAT_NAMES, decode, find_images
 from quorate.workers.plugins import plugin_class
 
@@ -48,9 +50,6 @@ def of_test_splits(
 
     plugins: those from outside Quorate that may be loaded; None allows all. Raises ConfigError, DataError.
     """
-    from quorate.workers.data.owners import read_images  # noqa: PLC0415
-    from quorate.workers.data.run_split import Splitter, as_in_0_3  # noqa: PLC0415
-
     if experiment.data is None:
         raise ConfigError(
             "the images of this run stay at its sites", hint="name a folder of pictures that you may show"
@@ -59,11 +58,8 @@ def of_test_splits(
         if choice:
             plugin_class(f"quorate.workers.{family}", choice.name, allowed=plugins)
     images = read_images(experiment.data, cache)
-    owners = (
-        Splitter(experiment.data, experiment.seed)
-        .owners(images if split else as_in_0_3(images), split)
-        .clients.values()
-    )
+    splitter = Splitter(experiment.data, experiment.seed)
+    owners = splitter.owners(images if split else as_in_0_3(images), split).clients.values()
     if experiment.objective != "single_label":
         return [(o.images.paths[i], _joined(o.images.texts[i])) for o in owners for i in o.parts.test]
     return [(o.images.paths[i], o.images.classes[o.images.labels[i]]) for o in owners for i in o.parts.test]
