@@ -151,37 +151,27 @@ class _Body(io.BytesIO):
         return block
 
 
-def _send(connection: HTTPConnection, data: Any, send: Callable[[Any], None]) -> None:
-    """Send block by block, each within `STILL_S`: urllib3 alone would apply the connect timeout to the whole body."""
-    if connection.sock is None:
-        connection.connect()
-    assert connection.sock is not None, "connect raises otherwise"
-    with contextlib.suppress(AttributeError, OSError):  # not available on every system
-        connection.sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT, UNSENT)
-    connection.sock.settimeout(STILL_S)
-    view = memoryview(data)
-    for start in range(0, len(view), BLOCK):
-        send(view[start : start + BLOCK])
-
-
 class _Connection(HTTPConnection):
     def _new_conn(self) -> socket.socket:
         return tunnel(self.host, self.port) or super()._new_conn()
 
     def send(self, data: Any) -> None:
-        _send(self, data, super().send)
+        """Send block by block, each within `STILL_S`: urllib3 would apply the connect timeout to the whole body."""
+        if self.sock is None:
+            self.connect()
+        assert self.sock is not None, "connect raises otherwise"
+        with contextlib.suppress(AttributeError, OSError):  # not available on every system
+            self.sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT, UNSENT)
+        self.sock.settimeout(STILL_S)
+        view = memoryview(data)
+        for start in range(0, len(view), BLOCK):
+            super().send(view[start : start + BLOCK])
 
 
-class _TlsConnection(HTTPSConnection):
+class _TlsConnection(HTTPSConnection, _Connection):
     def connect(self) -> None:
         self.ca_cert_data = trusted()
         super().connect()
-
-    def _new_conn(self) -> socket.socket:
-        return tunnel(self.host, self.port) or super()._new_conn()
-
-    def send(self, data: Any) -> None:
-        _send(self, data, super().send)
 
 
 class _Pool(urllib3.HTTPConnectionPool):
