@@ -61,6 +61,7 @@ def start(
     env: Mapping[str, str] | None = None,
     fds: Sequence[int] = (),
     cwd: Path | None = None,
+    stdin: int = subprocess.DEVNULL,
 ) -> Child:
     """Start a process that logs to `<folder>/<name>.log`. env: variables to add. fds: file descriptors to inherit."""
     folder.mkdir(parents=True, exist_ok=True)
@@ -68,7 +69,7 @@ def start(
     with log.open("ab") as out:
         process = subprocess.Popen(
             [str(part) for part in command],
-            stdin=subprocess.DEVNULL,
+            stdin=stdin,
             stdout=out,
             stderr=subprocess.STDOUT,
             env={**os.environ, **(env or {})},

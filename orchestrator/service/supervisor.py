@@ -1,15 +1,14 @@
 """Keeps a loop running for each submitted run, each in a process of its own. Never imports torch."""
 
-import os
 import subprocess
 import sys
 import time
 from collections import defaultdict
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 import structlog
 
-from quorate.infra.local.child_process import Child
+from quorate.infra.local.child_process import Child, start
 from quorate.orchestrator.service.spool import Ending, Job, Spool, Submission
 from quorate.schemas.errors import ConfigError
 
@@ -95,17 +94,9 @@ class Supervisor:
         has_metrics = not any(loop.has_metrics for loop in self.loops.values())  # they cannot share the port
         without = {} if has_metrics else {"QUORATE_METRICS": "", "QUORATE_METRICS_FILE": ""}
         job.set_problem("")
-        with job.log.open("ab") as out:
-            process = subprocess.Popen(
-                [*self.command, job.folder],
-                stdin=subprocess.PIPE,
-                stdout=out,
-                stderr=subprocess.STDOUT,
-                env={**os.environ, **without},
-                start_new_session=True,
-            )
-        self.loops[job] = RunningLoop(Child("its loop", process, job.log), submission.id, has_metrics)
-        log.info("loop started", run=job.name, pid=process.pid)
+        child = start(job.log.stem, [*self.command, job.folder], job.folder, env=without, stdin=subprocess.PIPE)
+        self.loops[job] = RunningLoop(replace(child, name="its loop"), submission.id, has_metrics)
+        log.info("loop started", run=job.name, pid=child.process.pid)
 
     def _remove(self, job: Job, now: float, *, is_wanted: bool) -> None:
         """Stop a loop if it still runs. is_wanted: its submission had not ended a moment ago."""
