@@ -41,8 +41,8 @@ class Adam(Sgd):
     """
 
     def __init__(
-        self, parameters: Iterable[torch.Tensor], *, lr: float, betas: tuple[float, float], eps: float,
-        weight_decay: float, coupled: bool,
+        self, parameters: Iterable[torch.Tensor], *, lr: float, betas: tuple[float, float] = (0.9, 0.999),
+        eps: float = 1e-8, weight_decay: float = 0.0, coupled: bool = True,
     ) -> None:  # fmt: skip
         super().__init__(parameters, lr=lr, weight_decay=weight_decay)
         self.betas, self.eps, self.coupled = betas, eps, coupled

@@ -9,6 +9,7 @@ import torch
 
 from quorate.schemas.errors import AggregationError
 from quorate.workers.orchestrator_plugins import Aggregator, Fold
+from quorate.workers.privacy.fixed_point import unflatten
 from quorate.workers.tensors import Tensors
 
 
@@ -56,8 +57,7 @@ class StackedFold(Fold):
             return {}
         weights = torch.tensor(list(self.weights.values()), dtype=torch.float64)
         step = self.aggregator.combine(torch.stack(list(self.rows.values())), weights, self.kept).float()
-        parts = torch.split(step, [t.numel() for t in self.form.values()])
-        return {name: part.reshape(t.shape) for (name, t), part in zip(self.form.items(), parts, strict=True)}
+        return unflatten(step, self.form)
 
 
 def weighted_mean(rows: torch.Tensor, weights: torch.Tensor) -> torch.Tensor:

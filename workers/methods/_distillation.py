@@ -80,7 +80,7 @@ def distil(
     x: (N, D). teacher: the teachers' logits for x, (N, K). Adam's learning rate falls from lr to 0 along a cosine. Each
     pass over the examples has a new random order.
     """
-    optimiser = Adam(student.parameters(), lr=lr, betas=(0.9, 0.999), eps=1e-8, weight_decay=0.0, coupled=True)
+    optimiser = Adam(student.parameters(), lr=lr)
     batch_loss = TargetLoss(student, partial(divergence, temperature=temperature))
     for step, chosen in zip(range(steps), _batches(len(x), batch, generator), strict=False):
         optimiser.lr = lr * (1 + math.cos(math.pi * step / steps)) / 2

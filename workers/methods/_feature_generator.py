@@ -66,10 +66,7 @@ def train_generator(examples: Examples, classes: int, steps: int, generator: tor
     several = torch.isin(torch.tensor(examples.y.tolist()), (counts > 1).nonzero()).nonzero()[:, 0]
     made = FeatureGenerator(x.shape[1], generator).to(x.device)
     judge = Discriminator(x.shape[1], generator).to(x.device)
-    optimisers = [
-        Adam(net.parameters(), lr=LR, betas=(0.5, 0.999), eps=1e-8, weight_decay=0.0, coupled=True)
-        for net in (made, judge)
-    ]
+    optimisers = [Adam(net.parameters(), lr=LR, betas=(0.5, 0.999)) for net in (made, judge)]
     for chosen, noise in _draws(several, steps, generator):
         means = others[chosen]
         fake = made(noise.to(x.device), means)

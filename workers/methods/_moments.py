@@ -148,10 +148,15 @@ def trust(products: torch.Tensor, prior: torch.Tensor) -> float:
 def _unpacked(total: torch.Tensor, start: torch.Tensor) -> tuple[torch.Tensor, torch.Tensor]:
     """Z^T Z and Z^T Y of a sum of moments (M,). start: a head of the same size."""
     classes, rows = start.shape
-    gram = torch.zeros(rows, rows, dtype=torch.float64)
-    upper = torch.triu_indices(rows, rows)
-    gram[upper[0], upper[1]] = gram[upper[1], upper[0]] = total[: _triangle(rows)]
-    return gram, total[_triangle(rows) :].reshape(rows, classes)
+    return symmetric(total[: _triangle(rows)], rows), total[_triangle(rows) :].reshape(rows, classes)
+
+
+def symmetric(triangle: torch.Tensor, size: int) -> torch.Tensor:
+    """The symmetric matrix (size, size) with this upper triangle."""
+    matrix = triangle.new_zeros(size, size)
+    i, j = torch.triu_indices(size, size)
+    matrix[i, j] = matrix[j, i] = triangle
+    return matrix
 
 
 def _initial(model: Tensors) -> Tensors:

@@ -136,9 +136,7 @@ class FedMD(SeveralAdapters):
     def digest(self, model: nn.Module, x: torch.Tensor, scores: torch.Tensor, order: torch.Generator) -> None:
         """Train the model towards the scores for these public images."""
         p = self.params
-        optimiser = Adam(
-            model.parameters(), lr=p.digest_lr, betas=(0.9, 0.999), eps=1e-8, weight_decay=0.0, coupled=True
-        )
+        optimiser = Adam(model.parameters(), lr=p.digest_lr)
         batch_loss = TargetLoss(model, functional.l1_loss)
         for _ in range(p.digest_epochs):
             for chosen in torch.split(torch.randperm(len(x), generator=order), p.digest_batch):

@@ -17,6 +17,7 @@ from quorate.workers.methods._clustering import Basis, centres, cluster, limit_o
 from quorate.workers.methods._local import LocalTraining, Training
 from quorate.workers.orchestrator_plugins import KEPT, Aggregator, Fold
 from quorate.workers.plugins import with_defaults
+from quorate.workers.privacy.fixed_point import flatten
 from quorate.workers.setting import Setting
 from quorate.workers.tensors import Tensors
 from quorate.workers.training import Conditioned, Recipe
@@ -201,7 +202,7 @@ class ClusteringFold(Fold):
         step and the losses. `aggregator/<cohort>/<name>`: what the aggregator keeps for the cohort's next fold.
         `cohorting/`: the basis of the projection, and the mean projection of each cohort.
         """
-        rows = limit_outliers(torch.stack([_flatten(update) for update, *_ in self.updates.values()]))
+        rows = limit_outliers(torch.stack([flatten(update) for update, *_ in self.updates.values()]))
         basis, points = principal_components(rows, self.params.components)
         labels = cluster(points, self.params.cohorts, self.params.most)
         result = {MEMBER + client: torch.tensor(float(n)) for client, n in zip(self.updates, labels, strict=True)}
@@ -230,16 +231,12 @@ class NewcomerFold(Fold):
 
     def add(self, client: str, update: Tensors, weight: float, discount: float) -> None:
         """Find the client's cohort. The update is not used otherwise, because it started from another model."""
-        distances = (self.centres - self.basis.project(_flatten(update))).norm(dim=1)
+        distances = (self.centres - self.basis.project(flatten(update))).norm(dim=1)
         self.found[MEMBER + client] = distances.argmin().float()
 
     def result(self) -> Tensors:
         """`member/<client>`: the number of its cohort."""
         return self.found
-
-
-def _flatten(update: Tensors) -> torch.Tensor:
-    return torch.cat([update[name].reshape(-1).double() for name in sorted(update)])
 
 
 def _members(result: Tensors) -> dict[str, str]:

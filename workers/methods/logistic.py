@@ -22,6 +22,7 @@ from quorate.schemas.base import Frozen
 from quorate.schemas.messages import ALL
 from quorate.workers.adapters.linear import LinearHead
 from quorate.workers.method import Client, Examples, Method, State, Traits, Update, added
+from quorate.workers.methods._moments import symmetric
 from quorate.workers.setting import Setting
 from quorate.workers.tensors import Tensors
 from quorate.workers.training import accuracy
@@ -224,7 +225,7 @@ class Logistic(Method):
     def _fit(self, sums: Tensors) -> torch.Tensor:
         """Each candidate's W (K, C, D + 1) with the least rho |Z W - T|^2 + penalty(W - prior W0)."""
         start, priors = sums[START], torch.tensor(self.params.priors, dtype=torch.float64)
-        gram = _symmetric(sums[GRAM], start.shape[1])
+        gram = symmetric(sums[GRAM], start.shape[1])
         mean = gram[-1] / gram[-1, -1]
         heads = []
         for penalty, products in zip(self.penalties, torch.split(sums[PRODUCTS], len(priors), 1), strict=True):
@@ -286,13 +287,6 @@ def _moments(rows: torch.Tensor, y: torch.Tensor, classes: int) -> Tensors:
     gram = rows.double().T @ rows.double()
     i, j = torch.triu_indices(len(gram), len(gram))
     return {GRAM: gram[i, j].float(), COUNTS: functional.one_hot(y, classes).sum(dim=0).float()}
-
-
-def _symmetric(triangle: torch.Tensor, size: int) -> torch.Tensor:
-    matrix = triangle.new_zeros(size, size)
-    i, j = torch.triu_indices(size, size)
-    matrix[i, j] = matrix[j, i] = triangle
-    return matrix
 
 
 def _empty_state(examples: Examples, heads: torch.Tensor) -> Tensors:

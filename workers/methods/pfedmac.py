@@ -80,9 +80,7 @@ class PFedMac(LocalTraining):
         edge_step: Annotated[float, Field(gt=0, le=1)] = 1.0
         weight: Literal["images", "uniform"] = "uniform"
 
-    def __init__(self, params: Params) -> None:
-        super().__init__(params)
-        self.params: PFedMac.Params = params
+    params: Params
 
     def train(self, client: Client) -> Update:
         """Train the personal model, and send how the client's copy of the shared one has moved."""

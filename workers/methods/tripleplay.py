@@ -126,9 +126,7 @@ class TriplePlay(LocalMethod):
         generator_steps: PositiveInt = 300
         lr: PositiveFloat = 3e-3
 
-    def __init__(self, params: Params) -> None:
-        super().__init__(params)
-        self.params: TriplePlay.Params = params
+    params: Params
 
     def build(self, setting: Setting, group: str, generator: torch.Generator) -> nn.Module:
         """The adapter. Its frozen base follows from the seed of the experiment, so it is never sent.

@@ -2,6 +2,7 @@
 
 import math
 from collections.abc import Mapping
+from dataclasses import replace
 from statistics import fmean
 from typing import Literal
 
@@ -14,6 +15,7 @@ from quorate.workers.method import Client, State, Traits, Update
 from quorate.workers.methods._clustering import by_silhouette
 from quorate.workers.methods._local import LocalTraining, Training
 from quorate.workers.orchestrator_plugins import Aggregator, Fold
+from quorate.workers.privacy.fixed_point import flatten, unflatten
 from quorate.workers.tensors import Tensors, norm
 from quorate.workers.training import BatchLoss, batches, make_update, one_thread
 
@@ -70,9 +72,7 @@ class UserCentric(LocalTraining):
         divisor: float = Field(default=2.5, gt=1)
         streams: PositiveInt | Literal["auto", "each"] = "each"
 
-    def __init__(self, params: Params) -> None:
-        super().__init__(params)
-        self.params: UserCentric.Params = params
+    params: Params
 
     def form(self, model: Tensors) -> Tensors:
         """The model's tensors and sigma, which is 0 in all updates but the first."""
@@ -83,9 +83,7 @@ class UserCentric(LocalTraining):
     def train(self, client: Client) -> Update:
         """In the group `all` the gradient and its noise; in a stream, local training."""
         update = self._probe(client) if client.group == ALL else super().train(client)
-        return Update(
-            {NOISE: torch.zeros((), device=client.train.x.device), **update.tensors}, update.weight, update.metrics
-        )
+        return replace(update, tensors={NOISE: torch.zeros((), device=client.train.x.device), **update.tensors})
 
     def _probe(self, client: Client) -> Update:
         """g and sigma, both times the learning rate: as large as an update, so that every codec suits them."""
@@ -106,9 +104,7 @@ class UserCentric(LocalTraining):
         away = [norm({k: own[k] - g for k, g in whole.items()}) for own in parts]
         sigma = math.sqrt(fmean(a * a for a in away)) if count > 1 else norm(whole)
         sent = make_update(client, recipe, whole, loss=math.nan, validation=math.nan)
-        return Update(
-            sent.tensors | {NOISE: torch.tensor(sigma, device=client.train.x.device)}, sent.weight, sent.metrics
-        )
+        return replace(sent, tensors=sent.tensors | {NOISE: torch.tensor(sigma, device=client.train.x.device)})
 
     # --- the server
 
@@ -122,7 +118,7 @@ class UserCentric(LocalTraining):
         if ALL in folded:
             state = self._placed(state, folded[ALL])
         for stream in sorted(folded.keys() - {ALL}):
-            model = _flatten(state.tensors[stream])
+            model = flatten(state.tensors[stream])
             for client, sent in folded[stream].items():
                 state.server[TRAINED + client] = torch.cat([model + sent[:-3], sent[-1:]]).float()
             row = stream_weights(state)[stream]
@@ -160,7 +156,7 @@ class Separate(Fold):
     def add(self, client: str, update: Tensors, weight: float, discount: float) -> None:
         """Keep an update; of two by one client the later one."""
         own = {k: t for k, t in update.items() if k != NOISE}
-        self.found[client] = torch.cat([_flatten(own), torch.tensor([float(update[NOISE]), weight, discount])])
+        self.found[client] = torch.cat([flatten(own), torch.tensor([float(update[NOISE]), weight, discount])])
 
     def result(self) -> Tensors:
         """The vectors by client, float64."""
@@ -199,13 +195,8 @@ def mixed(state: State, weights: Mapping[str, float]) -> Tensors:
     if not own.sum() > 0:
         own = models[:, -1]  # every client that this one listens to is still training
     flat = (own / own.sum()) @ models[:, :-1]
-    parts = torch.split(flat.float(), [start[name].numel() for name in sorted(start)])
-    return {name: part.reshape(start[name].shape) for name, part in zip(sorted(start), parts, strict=True)}
+    return unflatten(flat.float(), start)
 
 
 def _clients(state: State) -> list[str]:
     return sorted(name.removeprefix(PROBED) for name in state.server if name.startswith(PROBED))
-
-
-def _flatten(tensors: Tensors) -> torch.Tensor:
-    return torch.cat([tensors[name].reshape(-1).double() for name in sorted(tensors)])
