@@ -4,7 +4,7 @@ import os
 import re
 import sys
 import time
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import IO, Any, cast
 
@@ -13,6 +13,9 @@ from rich import box
 from rich.console import Console
 from rich.table import Table
 from rich.text import Text
+
+MOST_NAMES = 12
+"""Names in one line."""
 
 
 def percent(value: float | None, unit: str = " %") -> str:
@@ -49,6 +52,12 @@ def counted(number: int, noun: str) -> str:
     return f"{number:,} {noun if number == 1 else plural}"
 
 
+def listed(names: Sequence[str], most: int = MOST_NAMES) -> str:
+    """Names on one line; of many only the first."""
+    more = f" and {len(names) - most:,} more" if len(names) > most else ""
+    return plain(", ".join(names[:most])) + more
+
+
 def size(count: int) -> str:
     """A number of bytes with a decimal unit, e.g. `2.1 MB`."""
     value, unit = float(count), "B"
@@ -70,6 +79,14 @@ def duration(seconds: float) -> str:
 def ago(moment: float | None) -> str:
     """How long ago a Unix time was, e.g. `12 s ago`; a dash for None."""
     return "–" if moment is None else f"{duration(max(0.0, time.time() - moment))} ago"
+
+
+def dotted(value: Any, path: str = "") -> dict[str, Any]:
+    """{path: value} of all leaves of nested mappings, e.g. {"rounds.quorum": 6}. An empty mapping is a leaf."""
+    if not isinstance(value, Mapping) or not value:
+        return {path: value}
+    below = {f"{path}.{key}" if path else str(key): inner for key, inner in value.items()}
+    return {at: leaf for inner_path, inner in below.items() for at, leaf in dotted(inner, inner_path).items()}
 
 
 def print_error(text: object, program: str = "quorate") -> None:

@@ -9,7 +9,7 @@ from queue import SimpleQueue
 from typing import Any
 
 from quorate.infra.settings import require_extra
-from quorate.orchestrator.formatting import print_error
+from quorate.orchestrator.formatting import dotted, print_error
 from quorate.orchestrator.monitoring.scalars import Scalars
 from quorate.schemas.base import digest
 from quorate.schemas.errors import ConfigError
@@ -76,7 +76,8 @@ class MlflowRun:
         self.id = run.info.run_id
         self.logged = {(key, m.step) for key in run.data.metrics for m in client.get_metric_history(self.id, key)}
         client.update_run(self.id, "RUNNING")
-        params = {_key(key): value[:6000] for key, value in (*_params(experiment), *_params(self.defaults))}
+        leaves = (*dotted(experiment).items(), *dotted(self.defaults).items())
+        params = {_key(key): str(value)[:6000] for key, value in leaves if value != {}}
         client.log_batch(self.id, params=[Param(key, params[key]) for key in params.keys() - run.data.params.keys()])
 
 
@@ -139,14 +140,6 @@ def _explained() -> Iterator[None]:
     except Exception as e:  # each of MLflow's stores has its own errors
         reason = " ".join(re.sub(r"://\S*@", "://", str(e)).split())[:200]
         raise ConfigError(f"cannot log to MLflow: {reason}", hint="name the address of a tracking server") from None
-
-
-def _params(values: Mapping[str, Any], prefix: str = "") -> Iterator[tuple[str, str]]:
-    for key, value in values.items():
-        if isinstance(value, Mapping):
-            yield from _params(value, f"{prefix}{key}.")
-        else:
-            yield f"{prefix}{key}", str(value)
 
 
 def _key(tag: str) -> str:

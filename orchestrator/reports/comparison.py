@@ -10,6 +10,7 @@ from typing import Any
 
 from pydantic import ValidationError
 
+from quorate.orchestrator.formatting import dotted
 from quorate.orchestrator.reports.confidence_intervals import mean_interval
 from quorate.schemas.base import canonical
 from quorate.schemas.comparison import ComparedRun, Comparison, Difference, Estimate, SeedGroup
@@ -47,7 +48,7 @@ def compare(journals: Mapping[str, Sequence[Event]]) -> Comparison:
     for run in runs:
         name = names.setdefault(canonical(run.settings), _group_name(len(names)))
         groups.setdefault(name, []).append(run)
-    settings = {name: _flat(members[0].settings) for name, members in groups.items()}
+    settings = {name: dotted(members[0].settings) for name, members in groups.items()}
     by_seed = {name: _by_seed(members) for name, members in groups.items()}
     first, *others = by_seed
     differences = [_difference(other, first, by_seed) for other in others]
@@ -152,14 +153,6 @@ def _difference(name: str, minus: str, by_seed: Mapping[str, Seeds]) -> Differen
     common = {measure: sorted(own[measure].keys() & other[measure].keys()) for measure in MEASURES}
     paired = {m: {s: own[m][s] - other[m][s] for s in seeds} for m, seeds in common.items() if len(seeds) > 1}
     return Difference(group=name, minus=minus, estimates=_estimates(paired))
-
-
-def _flat(value: Any, path: str = "") -> dict[str, Any]:
-    """{path: value} of all leaves, e.g. {"rounds.quorum": 6}."""
-    if not isinstance(value, dict) or not value:
-        return {path: value}
-    dotted = {f"{path}.{key}" if path else str(key): inner for key, inner in value.items()}
-    return {at: leaf for inner_path, inner in dotted.items() for at, leaf in _flat(inner, inner_path).items()}
 
 
 def _differing(settings: Mapping[str, Any], groups: Iterable[Mapping[str, Any]]) -> dict[str, Any]:

@@ -1,8 +1,8 @@
 """Says in plain sentences whether joining has helped, and where the model fails."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 
-from quorate.orchestrator.formatting import counted, percent
+from quorate.orchestrator.formatting import counted, listed, percent
 from quorate.schemas.benefit import Benefit, Gain
 from quorate.schemas.report import Report
 
@@ -15,9 +15,9 @@ def verdicts(report: Report) -> Iterator[str]:
     benefit = report.benefit
     model = "the joint model" if benefit and benefit.mean.personal is not None else "the model"
     if missed := [c.name for c in report.classes if c.images and not c.recall]:
-        yield f"{model} never finds {counted(len(missed), 'class')}: {_some(missed)}"
-    if benefit and benefit.never_found:
-        yield f"personal models never find {counted(len(benefit.never_found), 'class')}: {_some(benefit.never_found)}"
+        yield f"{model} never finds {counted(len(missed), 'class')}: {listed(missed, MOST_NAMED)}"
+    if benefit and (missed := list(benefit.never_found)):
+        yield f"personal models never find {counted(len(missed), 'class')}: {listed(missed, MOST_NAMED)}"
     if benefit:
         yield from _joining(benefit, len(report.accuracy.final))
 
@@ -29,12 +29,9 @@ def points(gain: Gain) -> str:
 
 def _joining(benefit: Benefit, owners: int) -> Iterator[str]:
     mean, compared = benefit.mean, len(benefit.clients)
-    if (
-        compared > 1
-        and not benefit.baseline
-        and (losers := [name for name, g in benefit.clients.items() if g.gain < -g.margin])
-    ):
-        yield f"clearly better off alone: {_some(losers)}"
+    losers = [name for name, g in benefit.clients.items() if g.gain < -g.margin]
+    if losers and compared > 1 and not benefit.baseline:
+        yield f"clearly better off alone: {listed(losers, MOST_NAMED)}"
     verdict = "did not help" if mean.gain <= 0 else "helped" if mean.gain > mean.margin else "brought no clear gain"
     scope = ["balanced accuracy"] if benefit.balanced else []
     scope += [f"{compared:,} of {owners:,} owners"] if compared < owners else []
@@ -58,9 +55,4 @@ def _commonest_class(report: Report) -> Iterator[str]:
             return
     gains = benefit.clients if benefit else {}
     if owners := [name for name, g in gains.items() if g.commonest is not None and g.federation <= g.commonest < 1]:
-        yield f"no better than always naming the owner's commonest class: {_some(owners)}"
-
-
-def _some(names: Sequence[str]) -> str:
-    more = f" and {len(names) - MOST_NAMED:,} more" if len(names) > MOST_NAMED else ""
-    return ", ".join(names[:MOST_NAMED]) + more
+        yield f"no better than always naming the owner's commonest class: {listed(owners, MOST_NAMED)}"

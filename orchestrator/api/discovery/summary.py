@@ -7,14 +7,12 @@ from pathlib import Path
 
 from quorate.orchestrator.api.data_warnings import data_warnings
 from quorate.orchestrator.api.discovery.reading import Reading
-from quorate.orchestrator.formatting import counted, plain
+from quorate.orchestrator.formatting import MOST_NAMES, counted, listed, plain
 from quorate.workers.class_texts import name_warnings
 from quorate.workers.data.images import Images, why_unreadable
 from quorate.workers.data.owners import Owners
 
-MOST_NAMES = 12
-"""Names in one line."""
-
+__all__ = ["FEW_NAMES", "MOST_NAMES", "listed", "summary"]
 FEW_NAMES = 4
 """Names in the description of another reading."""
 
@@ -31,12 +29,6 @@ def summary(readings: Sequence[Reading], images: Images, owners: Owners, note: s
         *map(_other, others),
     ]
     return tuple(plain(line.replace(f"{os.getcwd()}{os.sep}", "")) for line in lines)
-
-
-def listed(names: Sequence[str], most: int = MOST_NAMES) -> str:
-    """Names on one line; of many only the first."""
-    more = f" and {len(names) - most:,} more" if len(names) > most else ""
-    return plain(", ".join(names[:most])) + more
 
 
 def _found(reading: Reading, images: Images, owners: Owners, note: str) -> Iterator[str]:
