@@ -1,6 +1,5 @@
 """The numbers of a run by tag and version, for TensorBoard and MLflow."""
 
-from collections.abc import Iterator
 from statistics import fmean
 
 from quorate.schemas.evaluations import Evaluation
@@ -31,7 +30,7 @@ class Scalars:
                 return _known(self._closed(facts, event.at), event.version)
         if evaluation := self.totals.evaluation:
             self.totals.evaluations.forget_before(evaluation.version)
-            return [*_evaluated(evaluation), *self._scores(evaluation.version)]
+            return _known(self._evaluated(evaluation), evaluation.version)
         return []
 
     def _closed(self, facts: ClosedEvent, at: float) -> dict[str, float | None]:
@@ -52,23 +51,19 @@ class Scalars:
             "privacy/clip": facts.privacy.clip if facts.privacy else None,
         }
 
-    def _scores(self, version: int) -> list[Scalar]:
-        means = self.totals.evaluations.scores(version)
-        scores = {f"classes/{name}": value for name, value in means if name != "retrieval"}
-        scores |= {f"retrieval/{name}": value for name, value in means.retrieval or ()}
-        return _known(scores | {"accuracy/validation": self.totals.evaluations.validation(version)}, version)
+    def _evaluated(self, evaluation: Evaluation) -> dict[str, float | None]:
+        clients, means = evaluation.clients.values(), self.totals.evaluations.scores(evaluation.version)
+        groups = {"domain": evaluation.domains, "held_out": evaluation.held_out}
+        groups |= {"client": evaluation.clients} if len(clients) <= NAMED_CLIENTS else {}
+        return {
+            "accuracy/mean": fmean(clients) if clients else None,
+            "accuracy/worst": min(clients, default=None),
+            **{f"accuracy_{group}/{name}": value for group, own in groups.items() for name, value in own.items()},
+            **{f"classes/{name}": value for name, value in means if name != "retrieval"},
+            **{f"retrieval/{name}": value for name, value in means.retrieval or ()},
+            "accuracy/validation": self.totals.evaluations.validation(evaluation.version),
+        }
 
 
 def _known(values: dict[str, float | None], version: int) -> list[Scalar]:
     return [(tag, version, float(value)) for tag, value in values.items() if value is not None]
-
-
-def _evaluated(evaluation: Evaluation) -> Iterator[Scalar]:
-    if evaluation.clients:
-        yield "accuracy/mean", evaluation.version, fmean(evaluation.clients.values())
-        yield "accuracy/worst", evaluation.version, min(evaluation.clients.values())
-    groups = {"domain": evaluation.domains, "held_out": evaluation.held_out}
-    groups |= {"client": evaluation.clients} if len(evaluation.clients) <= NAMED_CLIENTS else {}
-    for group, accuracies in groups.items():
-        for name, accuracy in accuracies.items():
-            yield f"accuracy_{group}/{name}", evaluation.version, accuracy
