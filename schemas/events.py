@@ -48,12 +48,13 @@ class Update(Facts):
 
 
 class StartedEvent(Facts):
-    """The run began. virtual: its clock is simulated."""
+    """The run began. virtual: its clock is simulated. site: the one that has kept this copy of a result."""
 
     experiment: dict[str, Any] = {}
     seed: int = 0
     code_version: str = ""
     virtual: bool = True
+    site: str = ""
 
     @property
     def protection(self) -> str:
@@ -256,13 +257,14 @@ class WaitingEvent(Facts):
 class FinishedEvent(Facts):
     """The run ended. best: its best version and that one's score. private: the ids of private states at sites.
 
-    Only the copy of a single version (`storage.snapshots`) can end with the status `unfinished`.
+    Only a `snapshot`, the copy of a single version, can end with the status `unfinished`.
     """
 
     status: Literal["finished", "failed", "cancelled", "unfinished"]
     reason: str = ""
     best: dict[str, Any] = {}
     private: dict[str, str] = {}
+    snapshot: bool = False
 
 
 TYPES: dict[str, type[Facts]] = {
@@ -287,3 +289,8 @@ def of_type(events: Iterable[Event], kind: type[F]) -> Iterator[tuple[Event, F]]
     for event in events:
         if issubclass(TYPES.get(event.event, Facts), kind) and isinstance(facts := facts_of(event), kind):
             yield event, facts
+
+
+def first(events: Iterable[Event], kind: type[F]) -> F:
+    """The facts of the first event of a type, or else their defaults."""
+    return next((facts for _, facts in of_type(events, kind)), None) or kind()

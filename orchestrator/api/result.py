@@ -19,6 +19,7 @@ from quorate.orchestrator.storage.journal import read_journal
 from quorate.schemas.class_scores import ClassScores
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.evaluations import Evaluations, mean
+from quorate.schemas.events import StartedEvent, first
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.report import Report
 from quorate.schemas.run_records import LedgerEntry
@@ -285,7 +286,7 @@ class Result:
         from quorate.workers.standard_settings import standard_settings  # noqa: PLC0415
 
         if isinstance(source, bool):
-            experiment = Experiment.from_stored(self._events[0].facts["experiment"])
+            experiment = Experiment.from_stored(first(self._events, StartedEvent).experiment)
             split = run_folder.read_split(self.folder)
             images = pictures.of_test_splits(experiment, settings.read().cache, self._plugins, split)
         else:

@@ -18,7 +18,7 @@ from quorate.orchestrator.export.result_lookup import Wanted
 @click.option("--onnx", is_flag=True, help="Also write model.onnx, and check it with onnxruntime.")
 @MODEL
 def export(
-    run: str, to: Path, onnx: bool, group: str | None, weights: Path | None, plugins: tuple[str, ...], **choice: Any
+    run: str, to: Path, *, onnx: bool, group: str | None, weights: Path | None, plugins: tuple[str, ...], **choice: Any
 ) -> None:
     """Write the result of RUN into a folder that needs open_clip but not Quorate, with a model card."""
     print_starting(None)

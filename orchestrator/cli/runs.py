@@ -15,6 +15,7 @@ from quorate.orchestrator.reports.run_catalog import RunCatalog
 from quorate.orchestrator.service.follower import obstacle
 from quorate.orchestrator.service.spool import Job, Spool
 from quorate.schemas.errors import QuorateError, SettingsError
+from quorate.schemas.events import WaitingEvent, first
 from quorate.schemas.timeline import RunTimeline
 
 FIELDS = {"run", "status", "reason", "owner", "version", "versions", "began", "last"}
@@ -86,8 +87,9 @@ def _submitted(spool: Spool, job: Job) -> Row:
         status, remark = "unfinished", f"waits for {waits_for}"
     else:
         status = "running"
-        if progress and progress.waiting and progress.waiting.facts.get("paused"):
-            reason = remark = f"paused: waiting for {', '.join(progress.waiting.facts['who'])}"
+        waiting = first([progress.waiting] if progress and progress.waiting else [], WaitingEvent)
+        if waiting.paused:
+            reason = remark = f"paused: waiting for {', '.join(waiting.who)}"
     facts = {"run": job.name, "status": status, "reason": reason, "began": job.submission().at}
     scores = (progress.mean, progress.worst) if progress else (None, None)
     return Row(RunTimeline.model_validate(facts | known), scores, remark)

@@ -18,6 +18,7 @@ from quorate.orchestrator.storage.snapshots import is_snapshot
 from quorate.schemas.adapter import PERSONAL, PRIVATE
 from quorate.schemas.errors import BlobError, CodecError, ConfigError, StoreError
 from quorate.schemas.evaluations import Evaluations
+from quorate.schemas.events import FinishedEvent, of_type
 from quorate.schemas.experiment import with_fit
 from quorate.schemas.messages import OWN, BlobRef
 from quorate.schemas.run_records import Event, home
@@ -110,7 +111,7 @@ def _of_client(
     group = _stored_group(adapter, events, client) if is_grouped and not facts.groups else facts.groups.get(client)
     shared = of_group(adapter, group)
     if has_personal_models(facts.method.name, plugins):
-        if kept := next((e.facts.get("private", {}).get(client) for e in events if e.event == "finished"), None):
+        if kept := next((end.private.get(client) for _, end in of_type(events, FinishedEvent)), None):
             state = _beside(folder, kept) or _at_site(site, facts.run, client, kept)
             return _personal(shared, client, of_method(state))
         if is_snapshot(events):

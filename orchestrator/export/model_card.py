@@ -19,6 +19,7 @@ from quorate.schemas.class_scores import ranking_scores
 from quorate.schemas.disclosure import disclosures
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.evaluations import Evaluations
+from quorate.schemas.events import StartedEvent, first
 from quorate.schemas.experiment import Fit
 from quorate.schemas.objective import ACCURACY
 from quorate.schemas.privacy import PrivacySpent
@@ -108,7 +109,7 @@ class CardData:
     @property
     def site(self) -> str:
         """The site whose own copy of the result this is; empty for the coordinator's."""
-        return str(self.events[0].facts.get("site", "")) if self.events else ""
+        return first(self.events, StartedEvent).site
 
     @property
     def personal_note(self) -> str:
@@ -146,7 +147,7 @@ def _head(card: CardData, clients: int) -> list[str]:
     facts = card.facts
     purpose = PURPOSE[facts.objective].format(len(facts.classes))
     pipeline = "image-classification" if facts.classes else "zero-shot-image-classification"
-    owners = f"{len(card.events[0].facts['experiment']['sites'])} sites" if card.site else f"{clients} clients"
+    owners = f"{len(first(card.events, StartedEvent).experiment['sites'])} sites" if card.site else f"{clients} clients"
     return [
         f"---\nlibrary_name: open_clip\npipeline_tag: {pipeline}\ntags: [clip, federated-learning]\n---",
         f"# {facts.run}: {_text(facts.method.name)} on {_text(_backbone(card))}",
@@ -279,7 +280,7 @@ def _source(plugin: type[Any]) -> Iterator[str]:
 
 
 def _privacy(card: CardData, evaluations: Evaluations) -> Iterator[str]:
-    experiment: dict[str, Any] = next((e.facts["experiment"] for e in card.events if e.event == "started"), {})
+    experiment = first(card.events, StartedEvent).experiment
     transforms = ", ".join(t["name"] for t in experiment.get("transforms", ())) or "none"
     sites, sends = experiment.get("sites") or (), plugin_class("quorate.workers.methods", card.facts.method.name).sends
     yield "## Privacy"

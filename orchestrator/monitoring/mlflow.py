@@ -13,6 +13,7 @@ from quorate.orchestrator.formatting import dotted, print_error
 from quorate.orchestrator.monitoring.scalars import Scalars
 from quorate.schemas.base import digest
 from quorate.schemas.errors import ConfigError
+from quorate.schemas.events import ExtendedEvent, FinishedEvent, StartedEvent, facts_of
 from quorate.schemas.run_records import Event
 
 STATUS = {"finished": "FINISHED", "failed": "FAILED", "cancelled": "KILLED"}
@@ -45,17 +46,17 @@ class MlflowRun:
         """Log what the next event says."""
         from mlflow.entities import Metric  # noqa: PLC0415
 
-        at = int(1000 * event.wall)
-        if event.event == "started":
-            self._open(event.facts["experiment"], at)
+        at, facts = int(1000 * event.wall), facts_of(event)
+        if isinstance(facts, StartedEvent):
+            self._open(facts.experiment, at)
         scalars = ((_key(tag), version, value) for tag, version, value in self.scalars.add(event))
         if new := [Metric(key, value, at, step) for key, step, value in scalars if (key, step) not in self.logged]:
             self.client.log_batch(self.id, metrics=new)
-        if event.event == "extended":  # MLflow does not let a parameter change
-            self.client.set_tag(self.id, "rounds.versions", event.facts["versions"])
+        if isinstance(facts, ExtendedEvent):  # MLflow does not let a parameter change
+            self.client.set_tag(self.id, "rounds.versions", facts.versions)
         self.has_ended = event.event == "finished"
-        if self.has_ended:
-            self.client.set_terminated(self.id, STATUS[event.facts["status"]], at)
+        if isinstance(facts, FinishedEvent):
+            self.client.set_terminated(self.id, STATUS[facts.status], at)
 
     def close(self) -> None:
         """Mark a run that has not ended as killed, until it is resumed."""

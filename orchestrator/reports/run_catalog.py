@@ -28,7 +28,6 @@ from quorate.orchestrator.storage.outages import warn_once
 from quorate.orchestrator.storage.run_folder import FOLDER, REPORT, read_report
 from quorate.schemas.errors import BlobError, BlobMissing, BlobUnavailable, ConfigError, SettingsError, StoreError
 from quorate.schemas.evaluations import mean
-from quorate.schemas.events import StartedEvent
 from quorate.schemas.report import Report
 from quorate.schemas.run_records import Commit, Event
 from quorate.schemas.timeline import RunOwner, RunTimeline, TimelineRound
@@ -194,9 +193,7 @@ def saved_timeline(folder: Path) -> RunTimeline:
 def _timeline(
     name: str, builder: TimelineBuilder, *, report: Report | None = None, open: TimelineRound | None = None, **more: Any
 ) -> RunTimeline:
-    facts = builder.started.facts if builder.started else {}
-    end = builder.finished.facts if builder.finished else {}
-    experiment = facts.get("experiment", {})
+    experiment, end = builder.start.experiment, report or builder.end
     try:
         rounds, opened = builder.rounds(), open or builder.failed_round()
     except ValidationError as e:
@@ -205,10 +202,10 @@ def _timeline(
     version = report.version if report else rounds[-1].version if rounds else 0
     return RunTimeline(
         run=name,
-        status=report.status if report else end.get("status", "running" if more.get("owner") else "unfinished"),
-        reason=report.reason if report else end.get("reason", ""),
+        status=end.status if end else "running" if more.get("owner") else "unfinished",
+        reason=end.reason if end else "",
         method=experiment.get("method", {}).get("name", ""),
-        protection=StartedEvent(experiment=experiment).protection,
+        protection=builder.start.protection,
         version=version,
         clients=len(builder.evaluations.clients),
         began=builder.started.wall if builder.started else None,

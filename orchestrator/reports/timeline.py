@@ -26,13 +26,15 @@ REPORTED = {"loss", "validation"}
 
 
 class TimelineBuilder:
-    """Sorts events into rounds. started, last, finished: these events.
+    """Sorts events into rounds. started, last, finished: these events. start, end: the facts of two of them.
 
     versions: how many the run has, if it got more. closed: facts by version; open: since then.
     """
 
     def __init__(self, events: Iterable[Event] = ()) -> None:
         self.started: Event | None = None
+        self.start = kinds.StartedEvent()
+        self.end: kinds.FinishedEvent | None = None
         self.versions: int | None = None
         self.last: Event | None = None
         self.finished: Event | None = None
@@ -64,7 +66,7 @@ class TimelineBuilder:
 
     def failed_round(self) -> TimelineRound | None:
         """The round that was open when the run failed or was cancelled, if anything happened in it."""
-        if self.finished is None or self.finished.facts.get("status") == "finished":
+        if self.finished is None or self.end is None or self.end.status == "finished":
             return None
         if not self.open.keys() & {"asked", "counted", "rejected", "lost"}:
             return None
@@ -82,8 +84,8 @@ class TimelineBuilder:
 
     def _add(self, event: Event) -> None:
         match facts := kinds.facts_of(event):
-            case kinds.StartedEvent():
-                self.started = self.started or event
+            case kinds.StartedEvent() if self.started is None:
+                self.started, self.start = event, facts
             case kinds.ExtendedEvent():
                 self.versions = facts.versions
             case kinds.Owners() | kinds.EvaluatedEvent():
@@ -93,7 +95,7 @@ class TimelineBuilder:
             case kinds.CommittedEvent():
                 self.closed.get(event.version, {}).update(facts)
             case kinds.FinishedEvent():
-                self._finish(event, facts.status)
+                self._finish(event, facts)
             case _:
                 self._add_to_round(event, facts)
 
@@ -122,15 +124,11 @@ class TimelineBuilder:
     def _append(self, name: str, value: object) -> None:
         self.open.setdefault(name, []).append(value)
 
-    def _last_version(self) -> float:
-        """The version with which the run should end, or infinity if that is unknown."""
-        experiment = self.started.facts.get("experiment", {}) if self.started else {}
-        return float(self.versions or experiment.get("rounds", {}).get("versions", inf))
-
-    def _finish(self, event: Event, status: str) -> None:
+    def _finish(self, event: Event, end: kinds.FinishedEvent) -> None:
         """Updates that were rejected or lost after the last version are shown in the round of that version."""
-        self.finished = event
-        if self.closed and (status == "finished" or event.version >= self._last_version()):
+        self.finished, self.end = event, end
+        last_version = self.versions or self.start.experiment.get("rounds", {}).get("versions", inf)
+        if self.closed and (end.status == "finished" or event.version >= last_version):
             facts = self.closed[max(self.closed)]
             for name in ("rejected", "lost"):
                 facts[name] = [*facts.get(name, []), *self.open.get(name, [])]

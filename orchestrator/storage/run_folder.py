@@ -5,9 +5,9 @@ Loading this module must not load torch: commands that only look at runs have to
 
 import shutil
 import tempfile
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -22,6 +22,7 @@ from quorate.schemas.adapter import AdapterFacts
 from quorate.schemas.base import canonical
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.evaluations import Evaluations
+from quorate.schemas.events import DescribedEvent, StartedEvent, facts_of, first
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.report import Report
 from quorate.schemas.run_records import Commit, Event, home
@@ -93,10 +94,8 @@ def _failed_at_start(folder: Path) -> bool:
 
 def _contents(outcome: Outcome, experiment: Experiment, report: bytes) -> Iterator[tuple[str, bytes]]:
     """The files of a run's folder by name, the report last: if a write fails, the next call tries again."""
-    yield (
-        "experiment.yaml",
-        yaml.safe_dump(experiment.model_dump(mode="json"), sort_keys=False, allow_unicode=True).encode(),
-    )
+    text = yaml.safe_dump(experiment.model_dump(mode="json"), sort_keys=False, allow_unicode=True)
+    yield "experiment.yaml", text.encode()
     yield JOURNAL, b"".join(canonical(e) + b"\n" for e in outcome.events)
     if outcome.commit is not None:
         last = Version(outcome.report.version, outcome.tensors, outcome.commit.assignment)
@@ -129,37 +128,44 @@ def atomic_folder(target: Path) -> Iterator[Path]:
         raise
 
 
-def _adapter(outcome: Outcome, experiment: Experiment, version: Version) -> bytes:
-    """A version as an adapter file."""
+def adapter_file(
+    run: str, experiment: Mapping[str, Any], events: list[Event], version: Version, group: str | None = None
+) -> tuple[AdapterFacts, bytes]:
+    """A version as an adapter file, and the facts in it. group: that of its only model."""
     from quorate.workers.inference.adapter_file import flatten_groups, serialise  # noqa: PLC0415
     from quorate.workers.tensors import fingerprint  # noqa: PLC0415
 
-    described = next(e for e in outcome.events if e.event == "described")
-    tensors = flatten_groups(version.tensors)
-    classes = Evaluations(outcome.events).class_scores(version.number) if experiment.evaluate.thresholds else ()
+    described, tensors = first(events, DescribedEvent), flatten_groups(version.tensors)
+    classes = (
+        Evaluations(events).class_scores(version.number) if experiment.get("evaluate", {}).get("thresholds") else ()
+    )
     facts = AdapterFacts(
-        method=experiment.method,
-        objective=experiment.objective,
-        classes=described.facts["classes"],
-        prompts=experiment.model.prompts,
-        backbone=experiment.model.backbone,
-        backbone_fingerprint=described.facts["fingerprint"],
-        run=outcome.report.run,
-        seed=experiment.seed,
+        **_chosen_in(experiment),
+        objective=experiment.get("objective", "single_label"),
+        classes=described.classes or (),
+        backbone_fingerprint=described.fingerprint,
+        run=run,
+        seed=experiment["seed"],
         version=version.number,
-        groups=_groups(outcome, version),
+        group=group,
+        groups=version.assignment,
         sha256=fingerprint(tensors),
         thresholds=tuple(c.threshold.probability for c in classes if c.threshold),
     )
-    return serialise(facts, tensors)
+    return facts, serialise(facts, tensors)
 
 
-def _groups(outcome: Outcome, version: Version) -> dict[str, str]:
-    """The group of each client. Nothing if there is one model for all."""
-    if outcome.commit is None or len(version.tensors) < 2:
-        return {}
-    clients = [client for d in outcome.commit.descriptions for client in d.clients]
-    return {client: home(client, version.assignment, version.tensors) for client in clients}
+def _chosen_in(experiment: Mapping[str, Any]) -> dict[str, Any]:
+    """The facts of an adapter that its experiment chooses."""
+    return {"method": experiment["method"], **{name: experiment["model"][name] for name in ("prompts", "backbone")}}
+
+
+def _adapter(outcome: Outcome, experiment: Experiment, version: Version) -> bytes:
+    """The file names the group of each client, unless there is one model for all."""
+    descriptions = outcome.commit.descriptions if outcome.commit and len(version.tensors) > 1 else ()
+    groups = {c: home(c, version.assignment, version.tensors) for d in descriptions for c in d.clients}
+    stored = experiment.model_dump(mode="json")
+    return adapter_file(outcome.report.run, stored, outcome.events, replace(version, assignment=groups))[1]
 
 
 def find_folder(run: str) -> Path:
@@ -211,10 +217,10 @@ def read_run_adapter(path: Path) -> "Adapter":
 
     Raises ConfigError.
     """
-    from quorate.workers.inference import adapter_file  # noqa: PLC0415
+    from quorate.workers.inference.adapter_file import read_adapter  # noqa: PLC0415
 
     file = find_adapter(path)
-    found = adapter_file.read_adapter(file)
+    found = read_adapter(file)
     facts = found.facts.model_dump(mode="json")
     for name, value in _expected_facts(file).items():
         if facts[name] != value:
@@ -228,12 +234,11 @@ def _expected_facts(file: Path) -> dict[str, Any]:
     if not (folder / REPORT).is_file():
         return {}
     report, found = read_report(folder / REPORT), dict[str, Any]()
-    for event in read_beginning(folder):
-        if event.event == "started":
-            asked = event.facts["experiment"]
-            found |= {"method": asked["method"], **{name: asked["model"][name] for name in ("prompts", "backbone")}}
-        elif event.event == "described":
-            found["classes"] = event.facts["classes"]
+    for facts in map(facts_of, read_beginning(folder)):
+        if isinstance(facts, StartedEvent):
+            found |= _chosen_in(facts.experiment)
+        elif isinstance(facts, DescribedEvent):
+            found["classes"] = list(facts.classes or ())
     if file.name == BEST and report.best:
         found["version"] = report.best.version
     else:

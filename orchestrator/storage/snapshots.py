@@ -7,7 +7,7 @@ from collections.abc import Collection, Iterator
 from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from quorate.infra import files, settings
 from quorate.infra.runtime import connect_blobs
@@ -19,7 +19,7 @@ from quorate.orchestrator.storage.outages import warn_once
 from quorate.schemas.adapter import AdapterFacts
 from quorate.schemas.base import canonical
 from quorate.schemas.errors import BlobMissing, ConfigError
-from quorate.schemas.evaluations import Evaluations
+from quorate.schemas.events import FinishedEvent, StartedEvent, first, of_type
 from quorate.schemas.experiment import Setting
 from quorate.schemas.messages import ALL, OWN
 from quorate.schemas.run_records import Commit, Event, home
@@ -54,44 +54,19 @@ class Snapshot:
 
     def write(self, parent: Path) -> tuple[Path, AdapterFacts]:
         """Write the folder `RUN@VERSION`, without a report. Returns it and the facts of its adapter. Raises OSError."""
-        from quorate.workers.inference.adapter_file import flatten_groups, serialise  # noqa: PLC0415
-        from quorate.workers.tensors import fingerprint  # noqa: PLC0415
-
-        folder, tensors = parent / f"{self.run}@{self.version}", flatten_groups(self.tensors)
-        facts = AdapterFacts.model_validate(self._facts() | {"sha256": fingerprint(tensors)})
+        folder, (only, *others) = parent / f"{self.run}@{self.version}", self.tensors
+        version = run_folder.Version(self.version, self.tensors, self.groups if others else {})
+        experiment, group = first(self.events, StartedEvent).experiment, None if others or only == ALL else only
+        facts, adapter = run_folder.adapter_file(self.run, experiment, self.events, version, group)
         with suppress(ConfigError):
             if run_folder.read_report(folder / run_folder.REPORT).adapter_sha256 != facts.sha256:
                 (folder / run_folder.REPORT).unlink()  # of an earlier run of this name
         contents = self.more | {JOURNAL: b"".join(canonical(event) + b"\n" for event in self.events)}
         contents |= {run_folder.SPLIT: canonical(self.split)} if self.split else {}
-        for name, data in (contents | {run_folder.ADAPTER: serialise(facts, tensors)}).items():
+        for name, data in (contents | {run_folder.ADAPTER: adapter}).items():
             (folder / name).parent.mkdir(parents=True, exist_ok=True)
             files.write_whole(folder / name, data)
         return folder, facts
-
-    def _facts(self) -> dict[str, Any]:
-        first = {event.event: event.facts for event in reversed(self.events)}
-        experiment, described, evaluations = (
-            first["started"]["experiment"],
-            first["described"],
-            Evaluations(self.events),
-        )
-        classes = evaluations.class_scores(self.version) if evaluations.spec.get("thresholds") else ()
-        only, *others = self.tensors
-        return {
-            "method": experiment["method"],
-            "objective": experiment.get("objective", "single_label"),
-            "classes": described["classes"],
-            "prompts": experiment["model"]["prompts"],
-            "backbone": experiment["model"]["backbone"],
-            "backbone_fingerprint": described["fingerprint"],
-            "run": self.run,
-            "seed": first["started"]["seed"],
-            "version": self.version,
-            "group": None if others or only == ALL else only,
-            "groups": self.groups if others else {},
-            "thresholds": [c.threshold.probability for c in classes if c.threshold],
-        }
 
 
 def last_event(after: Event, version: int, status: str, private: dict[str, str]) -> Event:
@@ -102,7 +77,7 @@ def last_event(after: Event, version: int, status: str, private: dict[str, str])
 
 def is_snapshot(events: list[Event]) -> bool:
     """Whether a journal is that of a snapshot, which holds all there is of its version."""
-    return bool(events and events[-1].facts.get("snapshot"))
+    return any(end.snapshot for _, end in of_type(events[-1:], FinishedEvent))
 
 
 def split_version(named: str) -> tuple[str, int | None]:
