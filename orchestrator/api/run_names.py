@@ -7,6 +7,7 @@ Only a run that has failed for lack of sites goes on under its own.
 import secrets
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
+from itertools import takewhile
 
 from quorate.infra.runtime import Runtime
 from quorate.orchestrator import run as runs
@@ -60,12 +61,8 @@ def next_attempt(runtime: Runtime, experiment: Experiment, name: str) -> tuple[s
 
 def last_attempt(name: str) -> str:
     """The last attempt of a run whose result is in `runs/`, or the name itself."""
-    last = name
-    for candidate in numbered(name):
-        if not (FOLDER / candidate / "report.json").exists():
-            return last
-        last = candidate
-    return last
+    saved = takewhile(lambda candidate: (FOLDER / candidate / "report.json").exists(), numbered(name))
+    return [name, *saved][-1]
 
 
 def ending(runtime: Runtime, name: str) -> tuple[str, str] | None:

@@ -70,9 +70,7 @@ def parse_seeds(text: str) -> tuple[int, ...]:
 def _refuse_other_experiment(experiment: Experiment, folder: Path) -> None:
     """Raises ConfigError if the folder has the result of another experiment. A failed one may have been changed."""
     known = _known(folder)
-    if known is None or known == experiment.continuing(known):
-        return
-    if _is_finished(folder) and not _gets_more_versions(experiment, folder):
+    if known is not None and known != experiment.continuing(known) and _is_done(experiment, folder):
         raise ConfigError(f"{folder} belongs to another experiment", hint="choose another --name, or move it away")
 
 
@@ -82,19 +80,17 @@ def _known(folder: Path) -> Experiment | None:
     return normalised(parse(Experiment, as_stored(read_mapping(path)), str(path))) if path.exists() else None
 
 
-def _gets_more_versions(experiment: Experiment, folder: Path) -> bool:
+def _is_done(experiment: Experiment, folder: Path) -> bool:
+    """Whether the run in a folder has finished, and the experiment gives it no more versions."""
+    if not (folder / "report.json").exists() or read_report(folder / "report.json").status != "finished":
+        return False
     known = _known(folder)
-    return known is not None and is_extension(known, experiment.continuing(known))
-
-
-def _is_finished(folder: Path) -> bool:
-    return (folder / "report.json").exists() and read_report(folder / "report.json").status == "finished"
+    return known is None or not is_extension(known, experiment.continuing(known))
 
 
 def _run_seed(experiment: Experiment, name: str, *, quiet: bool, verbose: bool) -> int:
     """Run one seed, unless it has finished already; the exit code."""
-    folder = FOLDER / run_names.last_attempt(name)
-    if _is_finished(folder) and not _gets_more_versions(experiment, folder):
+    if _is_done(experiment, FOLDER / run_names.last_attempt(name)):
         return 0
     report, _ = launcher.launch(experiment, name=name, quiet=quiet, verbose=verbose)
     if report.status == "finished":
