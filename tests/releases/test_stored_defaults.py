@@ -1,7 +1,8 @@
-"""Runs of commit 4771cda and of release 0.5.0 keep the defaults, the split and the features that they had.
+"""Runs of commit 4771cda and of releases 0.5 and 0.6 keep the defaults, the split and the features that they had.
 
 `runs_of_*.tar.xz` is a folder in which that code ran each METHOD.yaml twice, with late updates: to its end, and until
-it was interrupted after version 2 of 5. expected.json has what it said of the first.
+it was interrupted after version 2 of 5. expected.json has what it said of the first. The tasks of 0.6 have
+two clients each, with a blob for each update.
 """
 
 import json
@@ -20,8 +21,9 @@ from tests.support.isolation import share_drawings
 
 pytestmark = pytest.mark.parametrize(
     ("release", "method"),
-    [("4771cda", "fedclip"), ("4771cda", "fedavg"), ("4771cda", "gda"), ("0_5", "fedclip"), ("0_5", "logistic")],
-)
+    [("4771cda", "fedclip"), ("4771cda", "fedavg"), ("4771cda", "gda"), ("0_5", "fedclip"), ("0_5", "logistic"),
+     ("0_6", "fedavg")],
+)  # fmt: skip
 
 
 @pytest.fixture(autouse=True)
