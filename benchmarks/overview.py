@@ -40,7 +40,7 @@ def page(results: Mapping[str, Any]) -> str:
 
 
 def _peers(found: Peers) -> str:
-    if not (found.rounds and found.failures and found.image_files):
+    if not (found.rounds and found.failures and found.simulation and found.image_files):
         return ""
     where = found.rounds.where
     peers = ", ".join(f"{name} {where.versions[name]}" for name in PEERS)
@@ -53,8 +53,9 @@ found. Figures are medians. {_measured(where)} Peers: {peers}.
 {summary(found.rows())}
 - In a round, four client processes add 1.0 to a model of 2 MiB. A folder works only on one machine, so S3 is the fair
   comparison for a deployment. Only NVFLARE uses TLS here. Flower starts a process for each task.
-- A simulated client takes one step with a linear head. pfl-research sums updates in memory. Quorate stores, checks and
-  records each one, so that a run can resume and be audited.
+- A simulated client takes one step with a linear head. pfl-research sums updates in memory, on both cores. Quorate
+  uses one, and stores, checks and records each update, so that a run can resume and be audited.
+  {_measured(found.simulation.where)}
 - LoRA trains ViT-B/32 on one CPU thread.
 - The images are 500-pixel JPEGs for the bundled `small`, with the extra `fast` already loaded. One core decodes
   {fast:.0f} per second with it and {plain:.0f} without. This machine's speed varies by a third.

@@ -123,7 +123,11 @@ DISCLOSURES = (
     ),
 )
 
-POOL_ONLY = {"Description": "split", "SplitRecord": "keys is_complete keeps_groups", "SplitChanges": "copied grouped"}
+POOL_ONLY = {
+    "Description": "split stacks",
+    "SplitRecord": "keys is_complete keeps_groups",
+    "SplitChanges": "copied grouped",
+}
 """Fields that only a simulation fills."""
 
 

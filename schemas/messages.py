@@ -127,6 +127,7 @@ class Task(Header):
     setting: the resolved experiment. inputs: for `train` and `evaluate` the `model` of `group` at version `base`; for
     `merge` the merged `model`, each counted update as `update/<base>/<client>`, and the models that the updates started
     from as `base/<base>`. protection: for `train`, in a run with differential privacy or secure aggregation.
+    stacked: the clients' updates go together into the output `updates`. Only the pool gets such tasks.
     """
 
     group: str = ALL
@@ -136,6 +137,7 @@ class Task(Header):
     outputs: dict[str, UploadTarget] = {}
     seed: Count
     protection: Protection | None = Field(default=None, exclude_if=operator.not_)
+    stacked: bool = Field(default=False, exclude_if=operator.not_)
 
     @property
     def label(self) -> str:
@@ -174,9 +176,9 @@ class ClientResult(Frozen):
     """The result of one client in a task.
 
     private: its private state: in a simulation a blob of the run, at a site an opaque id whose key starts with OWN.
-    payload_bytes: the size of the update blob. encodes: images passed through the backbone. failed: why this client has
-    no result, although others in the task may have one. unreadable: its data caused the failure. predictions,
-    zero_shot_predictions: of the evaluated model and of the frozen backbone, for the client's test images.
+    payload_bytes: the size of the update blob, or its share of a stack. encodes: images passed through the backbone.
+    failed: why this client has no result, although others in the task may have one. unreadable: its data caused that.
+    predictions, zero_shot_predictions: of the evaluated model and of the frozen backbone, for the client's test images.
     validation_predictions: for the validation images of all clients of the task; only the first client has them.
     baselines: at the end of a run. With `evaluate.personal` it comes with `personal_predictions`, and `private` is the
     personal model.
@@ -258,6 +260,11 @@ def to_loop(message: Manifest | TaskFailure, sender: str | None = None) -> str:
     return message.model_dump_json(exclude_defaults=True, exclude=new)
 
 
+def knows_stacks(sender: str | None) -> bool:
+    """Whether a loop of this version (see `to_loop`) accepts `Description.stacks`."""
+    return sender is None or not (sender == "" or sender.startswith(("0.2.", "0.3.", "0.4.", "0.5.", "0.6.")))
+
+
 class Split(Frozen):
     """Numbers of images of one client or held-out domain."""
 
@@ -272,6 +279,7 @@ class Description(Frozen):
     clients: those that train. held_out: owners that are only evaluated. domains: those of each owner. skipped: files
     left out because they cannot be read. fingerprint: of the backbone.
     split: of the pool only; the run moves it into its setting. split_changes: since the run that this one starts from.
+    stacks: of the pool only, if tasks have several clients: its workers know `Task.stacked`.
     """
 
     site: Name | None = None
@@ -283,6 +291,7 @@ class Description(Frozen):
     fingerprint: Shown
     split: SplitRecord | None = Field(default=None, exclude_if=lambda split: split is None)
     split_changes: SplitChanges | None = Field(default=None, exclude_if=lambda changes: changes is None)
+    stacks: bool = Field(default=False, exclude_if=operator.not_)
 
 
 class Rejected(Frozen):

@@ -20,6 +20,7 @@ class OpenTask(Frozen):
 
     asked_at, started_at: by the run's clock; started_at is null until the first heartbeat. sent: this attempt was
     certainly published. private: the clients' private state when they were asked. inputs: of a merge task.
+    stacked: its clients upload their updates as one blob, and have no private state.
     """
 
     task_id: str
@@ -34,6 +35,7 @@ class OpenTask(Frozen):
     sent: bool = False
     private: dict[Name, BlobRef] = {}
     inputs: dict[str, BlobRef] = {}
+    stacked: bool = Field(default=False, exclude_if=operator.not_)
 
 
 class Accepted(Frozen):

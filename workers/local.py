@@ -61,6 +61,13 @@ class LocalMethod(Method):
         """Yes, unless the method overrides `train`, or its model passes through a tower of the backbone."""
         return type(self).train is LocalMethod.train and self.traits.cached and not self.learns_words
 
+    @property
+    def sends_plain_updates(self) -> bool:
+        """Yes, unless the method trains in its own way, refines merged models, or has models of several kinds."""
+        own, traits = type(self), self.traits
+        is_plain = own.train_many is LocalMethod.train_many and own.refines is Method.refines
+        return is_plain and self.trains_together and not (traits.mixed or traits.ensembles)
+
     def train_many(self, clients: Sequence[Client]) -> Iterator[Update | Exception]:
         """Train the clients of one task, which share their base version and group, as many together as fit."""
         if not self.trains_together or len(clients) < 2 or clients[0].train.y.dim() > 1:  # only single labels stack
@@ -110,5 +117,8 @@ def _updates(fit: Fit, clients: list[Client]) -> list[Update]:
 @torch.no_grad()
 def _accuracies(module: nn.Module, parts: list[Examples]) -> list[float]:
     """`accuracy` on each part, from one pass."""
-    correct = (module(torch.cat([p.x for p in parts])).argmax(dim=1) == torch.cat([p.y for p in parts])).float()
-    return [float(own.mean()) for own in correct.split([len(p) for p in parts])]
+    correct = module(torch.cat([p.x for p in parts])).argmax(dim=1) == torch.cat([p.y for p in parts])
+    sizes = torch.tensor([len(p) for p in parts])
+    owners = torch.arange(len(parts)).repeat_interleave(sizes)
+    shares: list[float] = (torch.bincount(owners[correct.cpu()], minlength=len(parts)) / sizes).tolist()
+    return shares

@@ -247,6 +247,11 @@ class Method(ABC):
         """Whether `train_many` trains several clients at the same time."""
         return False
 
+    @property
+    def sends_plain_updates(self) -> bool:
+        """Whether all updates of a task have one form, leave no private state, and go into no merge task."""
+        return False
+
     def train_many(self, clients: Sequence[Client]) -> Iterator[Update | Exception]:
         """Train the clients of one task; of each, in order, its update or its error. By default one after the other."""
         for client in clients:

@@ -5,7 +5,7 @@ import os
 import subprocess
 import sys
 import sysconfig
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 from types import MappingProxyType
@@ -40,9 +40,9 @@ PEERS = {
 }
 
 
-def installed(folder: Path) -> dict[str, Path]:
-    """The Python of each peer's environment. Installs those that are missing in the folder."""
-    return {name: python_of(peer, folder) for name, peer in PEERS.items()}
+def installed(folder: Path, only: Collection[str] = ()) -> dict[str, Path]:
+    """The Python of each peer's environment, or `only` of some. Installs those that are missing in the folder."""
+    return {name: python_of(peer, folder) for name, peer in PEERS.items() if not only or name in only}
 
 
 def ran(python: Path, *command: str | Path, env: Mapping[str, str] = MappingProxyType({})) -> Any:

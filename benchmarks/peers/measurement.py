@@ -54,7 +54,7 @@ def measure(
 
     only: some of the products. more: keep the earlier runs of these parts, too.
     """
-    pythons = dict.fromkeys(OURS, Path(sys.executable)) | installed(cache / "peers")
+    pythons = dict.fromkeys(OURS, Path(sys.executable)) | installed(cache / "peers", only)
     pythons = {name: python for name, python in pythons.items() if not only or name in only}
     for part in parts:
         where = here()

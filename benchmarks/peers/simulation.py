@@ -16,10 +16,10 @@ from quorate.schemas.base import Frozen
 HERE = Path("benchmarks/peers")
 TORCHRUN = ("-m", "torch.distributed.run", "--standalone", "--nproc-per-node", str(os.cpu_count()))
 JOBS = {
-    "quorate": ("Quorate", (HERE / "quorate_crowd.py", "11", "0")),
-    "quorate_workers": ("Quorate with workers", (HERE / "quorate_crowd.py", "11", str(os.cpu_count()))),
+    "quorate": ("Quorate", (HERE / "quorate_crowd.py", "21", "0")),
+    "quorate_workers": ("Quorate with workers", (HERE / "quorate_crowd.py", "21", str(os.cpu_count()))),
     "flwr_simulation": ("Flower", (HERE / "flwr_crowd.py", "4")),
-    "pfl": ("pfl-research", (*TORCHRUN, HERE / "pfl_job.py", "11")),
+    "pfl": ("pfl-research", (*TORCHRUN, HERE / "pfl_job.py", "21")),
 }
 """By environment: the product, and its job with the number of rounds."""
 
@@ -39,7 +39,7 @@ class Simulation(Part):
 
     def rows(self) -> list[Row]:
         """The line of the table at the top of the page."""
-        return [Row.of("a simulated round of 500 clients", "s", self.by_product(), 1 / 3)]
+        return [Row.of("a simulated round of 500 clients", "s", self.by_product(), 1.0)]
 
     def by_product(self) -> dict[str, list[float]]:
         """Seconds per round in each repetition."""
@@ -85,9 +85,8 @@ process with 250 clients per task. *With workers* it has a worker per core, 63 c
 All clients use SGD. The first round does not count.
 
 pfl-research adds each update to a sum in memory. Quorate treats a simulated client like a real one, so that a run
-resumes after a crash and can be audited: it gets grants, its update is a file with a hash, and the journal records it.
-In a profile, training takes a fifth of the CPU time, writing the updates a fifth, and reading and checking them a
-quarter. Selecting examples, the commit, and tasks with their grants take about a tenth each.
+resumes after a crash and can be audited: its update is stored, hashed and checked, and the journal records it. The
+clients of a task share one file.
 
 {table(["product", "clients per second", "s per round, each repetition"], rows)}
 {place(found.where)}

@@ -10,7 +10,15 @@ from quorate.orchestrator.engine import increments
 from quorate.orchestrator.engine.events import record_answered, record_lost
 from quorate.orchestrator.engine.protected_rounds import ProtectedRounds
 from quorate.orchestrator.engine.run_state import RunState
-from quorate.orchestrator.engine.update_checks import admit, implausible, largest, unusable_personal_model
+from quorate.orchestrator.engine.stacks import Stacks
+from quorate.orchestrator.engine.update_checks import (
+    above_max_norm,
+    admit,
+    implausible,
+    largest,
+    mismatch_with_task,
+    unusable_personal_model,
+)
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.experiment.preflight import unreadable_hint
 from quorate.orchestrator.simulation.simulator import Simulator
@@ -47,6 +55,7 @@ class Admission:
         self.protected, self.codec = protected, protected.codec if protected else plan.codec
         self.kept: dict[str, Tensors] = {}
         self.used = 0
+        self.stacks = Stacks(commits.blobs, self.codec)
 
     def receive(self, manifest: Manifest, at: float) -> None:
         """Receive a manifest: ignore it, drop it (a simulated dropout), or hold it until it is due."""
@@ -61,6 +70,7 @@ class Admission:
             if not is_held and manifest.run == self.commits.run:
                 sent, clients = (manifest.task_id, manifest.attempt), [result.client for result in manifest.results]
                 state.garbage.mark(keys.upload(manifest.run, kind, *sent, c) for c in clients for kind in keys.UPLOADS)
+                state.garbage.mark([keys.upload(manifest.run, "updates", *sent, keys.STACK)] if clients[1:] else [])
             return
         if task.task_id in state.open and task.started_at is None:
             state.mark_started(task.task_id, task.asked_at)  # a worker has begun it, so its deadline counts
@@ -78,6 +88,8 @@ class Admission:
 
     def tensors(self, accepted: Accepted) -> Tensors:
         """The decoded update, from memory or read again."""
+        if keys.is_stack(accepted.update):
+            return self.stacks.tensors(accepted)
         if accepted.update.key in self.kept:
             return self.kept[accepted.update.key]
         return open_update(self.commits.blobs.get(accepted.update), self.codec)[0]
@@ -85,6 +97,7 @@ class Admission:
     def forget(self) -> None:
         """Free the memory of all decoded updates."""
         self.kept.clear()
+        self.stacks.forget()
         self.used = 0
 
     def fail_task(self, task: OpenTask, at: float, reason: str, *, unreadable: bool = False) -> None:
@@ -152,10 +165,11 @@ class Admission:
             facts |= {"reason": checked.reason, "detail": checked.detail}
             self.state.journal.record("rejected", at, state.version, result.client, **facts)
             return
-        self._keep(state.accept(task, result, at), checked)
-        event = "late" if state.lag(task) else "accepted"
-        facts |= {"weight": result.weight, "lag": state.lag(task), "metrics": result.metrics}
-        self.state.journal.record(event, at, state.version, result.client, **facts)
+        accepted, lag = state.accept(task, result, at), state.lag(task)
+        if not task.stacked:
+            self._keep(accepted, checked)
+        facts |= {"weight": result.weight, "lag": lag, "metrics": result.metrics}
+        self.state.journal.record("late" if lag else "accepted", at, state.version, result.client, **facts)
 
     def _check(self, task: OpenTask, result: ClientResult, form: Tensors) -> Tensors | Rejected:
         """The decoded update, or why it does not count."""
@@ -178,15 +192,23 @@ class Admission:
         run, blobs, codec = self.commits.run, self.commits.blobs, self.codec
         if self.protected:
             return self.protected.admit(result, task, form)
+        if task.stacked:
+            return self._read_row(task, result, form)
         return admit(result, task, run, form=form, blobs=blobs, codec=codec, max_norm=spec.max_norm)
 
+    def _read_row(self, task: OpenTask, result: ClientResult, form: Tensors) -> Tensors | Rejected:
+        if (refused := mismatch_with_task(result, task, self.commits.run)) or result.update is None:
+            return refused or Rejected(reason="no update")
+        row = self.stacks.admit(result.update, result.client, task, form)
+        return row if isinstance(row, Rejected) else above_max_norm(row, self.state.spec.max_norm) or row
+
     def _update_bytes(self, task: OpenTask, result: ClientResult, form: Tensors) -> int:
-        """The size of an update, at most the largest allowed one; 0 if it is not where its client may write."""
+        """An update's size or share of a stack, at most the largest allowed; 0 if its client may not write there."""
         blob = result.update
         own = blob is not None and result.client in task.clients
         if blob is None or not own or not keys.is_upload(blob, self.commits.run, "updates", task, result.client):
             return 0
-        return min(blob.size, largest(form))
+        return min(blob.size // len(task.clients) if task.stacked else blob.size, largest(form))
 
     def _keep(self, accepted: Accepted, tensors: Tensors) -> None:
         if self.used + size(tensors) <= BUDGET:

@@ -5,6 +5,8 @@ from dataclasses import dataclass, field
 
 from quorate.schemas.run_records import LedgerEntry
 
+_EMPTY = LedgerEntry()
+
 
 @dataclass
 class Ledger:
@@ -18,7 +20,7 @@ class Ledger:
     def count(self, clients: Iterable[str], **changes: float) -> None:
         """Change the numbers of these clients, e.g. `rejected=1`."""
         for client in clients:
-            entry = self.entries.get(client, LedgerEntry())
+            entry = self.entries.get(client, _EMPTY)
             new = {name: getattr(entry, name) + change for name, change in changes.items()}
             self.entries[client] = entry.model_copy(update=new)
 

@@ -99,7 +99,7 @@ class Publisher:
             clients=tuple(self._slot(task, client, ttl) for client in task.clients),
             setting=readable(self.blobs, setting, begun),
             inputs={name: readable(self.blobs, blob, ttl) for name, blob in inputs.items() if blob},
-            outputs=self._outputs(task, ttl), seed=self.experiment.seed,
+            outputs=self._outputs(task, ttl), seed=self.experiment.seed, stacked=task.stacked,
             deadline_s=self.experiment.start_s if task.kind in STARTING else self.experiment.rounds.deadline_s,
         )  # fmt: skip
 
@@ -111,7 +111,7 @@ class Publisher:
 
     def _uploads(self, task: OpenTask, client: str, ttl: float) -> dict[str, UploadTarget]:
         kinds = {}
-        if task.kind == "train":
+        if task.kind == "train" and not task.stacked:
             kinds = {"update": "updates"} if task.site else {"update": "updates", "private": "private"}
         elif task.kind == "evaluate" and self.experiment.evaluate.personal and not task.site:
             kinds = {"private": "personal"}
@@ -121,6 +121,9 @@ class Publisher:
         }
 
     def _outputs(self, task: OpenTask, ttl: float) -> dict[str, UploadTarget]:
+        if task.stacked:
+            key = keys.upload(self.run, "updates", task.task_id, task.attempt, keys.STACK)
+            return {"updates": upload_target(self.blobs, key, ttl)}
         name = OUTPUTS.get(task.kind)
         return {name: upload_target(self.blobs, keys.start(self.run, task.task_id, task.attempt), ttl)} if name else {}
 

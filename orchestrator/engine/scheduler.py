@@ -12,6 +12,7 @@ from quorate.infra.clock import Clock
 from quorate.orchestrator.engine.decision_log import DecisionLog
 from quorate.orchestrator.engine.round_rule import Progress
 from quorate.orchestrator.engine.run_state import RunState
+from quorate.orchestrator.engine.stacks import may_stack
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.simulation.simulator import Simulator
 from quorate.schemas.base import derive
@@ -43,7 +44,8 @@ class Scheduler:
         picked = self._pick(there, budget, group)
         if not picked and self.spec.refill == "at_arrival":
             return False
-        self.decisions.ask(training_tasks(self.state, picked, self.clock.now(), group), group)
+        stack = self.spec.clients_per_task > 1 and may_stack(self.plan, self.state, group)
+        self.decisions.ask(training_tasks(self.state, picked, self.clock.now(), group, stack=stack), group)
         return True
 
     def next_return(self, group: str) -> float:
@@ -128,13 +130,18 @@ def _outcomes(entry: LedgerEntry) -> str:
     return f"{entry.asked} times: " + (", ".join(f"{n} {fate}" for fate, n in numbers.items() if n) or "no answer yet")
 
 
-def training_tasks(state: RunState, picked: Iterable[str], now: float, group: str = ALL) -> tuple[OpenTask, ...]:
-    """Tasks in which the picked clients train the model of their group. Clients of one site may share a task."""
+def training_tasks(
+    state: RunState, picked: Iterable[str], now: float, group: str = ALL, *, stack: bool = False
+) -> tuple[OpenTask, ...]:
+    """Tasks in which the picked clients train the model of their group. Clients of one site may share a task.
+
+    stack: those who share a task upload their updates together.
+    """
     base, site_of = state.rounds[group].base, state.roster.sites
     shared = _shared(picked, site_of, state.spec.clients_per_task)
     return tuple(
         OpenTask(
-            task_id=task_id, kind="train", base=base, clients=clients, attempt=1,
+            task_id=task_id, kind="train", base=base, clients=clients, attempt=1, stacked=stack and len(clients) > 1,
             group=group, site=site_of[clients[0]], asked_at=now, private=_private(state, clients),
         )
         for task_id, clients in zip(_ids(state, base, shared), shared, strict=True)

@@ -17,7 +17,7 @@ from quorate.workers.pipeline import Codec, open_update
 from quorate.workers.tensors import Tensors, is_finite, norm, size
 from quorate.workers.training import one_thread
 
-_REASONS = {BlobMissing: "absent", BlobCorrupt: "corrupt", CodecError: "unreadable"}
+REASONS = {BlobMissing: "absent", BlobCorrupt: "corrupt", CodecError: "unreadable"}
 
 MIN_WEIGHT, MAX_WEIGHT = 1e-12, 1e12
 """Weights are numbers of images or the like. Two of 1e308 would make the mean of all updates nan."""
@@ -52,7 +52,7 @@ def admit(
     try:
         tensors, _ = open_update(blobs.get(result.update), codec, sum(t.numel() for t in form.values()))
     except (BlobMissing, BlobCorrupt, CodecError) as e:
-        return Rejected(reason=_REASONS[type(e)], detail=e.message)
+        return Rejected(reason=REASONS[type(e)], detail=e.message)
     return form_mismatch(tensors, form, dtype) or above_max_norm(tensors, max_norm) or tensors
 
 
@@ -120,4 +120,6 @@ def above_max_norm(tensors: Tensors, max_norm: float | None) -> Rejected | None:
 def _granted(private: BlobRef, client: str, task: OpenTask, run: str) -> bool:
     if task.site:
         return private.key == f"{OWN}{private.sha256}"
+    if task.stacked:
+        return False
     return keys.is_upload(private, run, "private" if task.kind == "train" else "personal", task, client)

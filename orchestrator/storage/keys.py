@@ -25,6 +25,9 @@ from quorate.schemas.run_records import OpenTask
 UPLOADS = ("updates", "private")
 """The kinds of objects that clients upload."""
 
+STACK = "_stack"
+"""Stands for all clients of a task that uploads their updates together. No client can have this name."""
+
 
 def root(run: str) -> str:
     """The prefix of all keys of a run."""
@@ -127,12 +130,20 @@ def upload(run: str, kind: str, task_id: str, attempt: int, client: str) -> str:
 def task_uploads(run: str, task: OpenTask) -> list[str]:
     """Everything that the clients of a training task may have written, in any attempt."""
     attempts = range(1, task.attempt + 1) if task.kind == "train" else ()
+    if task.stacked:
+        return [upload(run, "updates", task.task_id, n, STACK) for n in attempts]
     return [upload(run, kind, task.task_id, n, c) for kind in UPLOADS for n in attempts for c in task.clients]
 
 
 def is_upload(blob: BlobRef, run: str, kind: str, task: OpenTask, client: str) -> bool:
     """Whether the blob lies where this client was allowed to write for this task, in any attempt."""
-    return blob.key in {upload(run, kind, task.task_id, n, client) for n in range(1, task.attempt + 1)}
+    name = STACK if task.stacked else client
+    return blob.key in {upload(run, kind, task.task_id, n, name) for n in range(1, task.attempt + 1)}
+
+
+def is_stack(blob: BlobRef) -> bool:
+    """Whether the blob holds the updates of all clients of a task."""
+    return blob.key.endswith(f"/{STACK}.safetensors")
 
 
 def is_run_name(name: str) -> bool:

@@ -193,3 +193,12 @@ def test_a_site_takes_no_grant_of_a_file(tmp_path: Path) -> None:
     failed = bench.fail(bench.office.task("init", "t"))
     assert failed.code == "client" and "grants for an S3" in failed.message
     assert not (tmp_path / "w1" / "blobs" / "t").exists()
+
+
+def test_a_site_refuses_to_stack_updates_which_would_leave_out_its_protections(tmp_path: Path) -> None:
+    bench = Bench(tmp_path, site=_site(tmp_path))
+    task = bench.office.task("train", "t", ["north"], model=bench.model(), own=True)
+    target = task.clients[0].outputs["update"]
+    failed = bench.fail(task.model_copy(update={"stacked": True, "outputs": {"updates": target}}))
+    assert failed.refused and "each update by itself" in failed.message
+    assert not list(bench.office.blobs.keys(target.key))

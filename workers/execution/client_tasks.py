@@ -9,17 +9,18 @@ import time
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
-from itertools import islice
 from pathlib import Path
 from random import Random
+from typing import TypeVar
 
 import structlog
 import torch
 from torch import nn
 
 from quorate.schemas.errors import BlobCorrupt, BlobMissing, CodecError, ConfigError, DataError, Refused
-from quorate.schemas.messages import ClientResult, ClientSlot, Task
+from quorate.schemas.messages import BlobRef, ClientResult, ClientSlot, Task
 from quorate.schemas.privacy import Enrolment
+from quorate.workers.data.images import Indices
 from quorate.workers.data.lazy_images import images_used
 from quorate.workers.data.owners import Owner, Owners
 from quorate.workers.device import CPU
@@ -47,8 +48,9 @@ from quorate.workers.privacy.protected_update import Protect
 from quorate.workers.privacy.units import training_groups, training_hash, without_scores
 from quorate.workers.readout import Cosine
 from quorate.workers.setting import Setting
-from quorate.workers.tensors import Tensors, on_device
+from quorate.workers.tensors import Tensors, generator, on_device
 from quorate.workers.training import logits_of, one_thread
+from quorate.workers.update_stack import Row, read_labels, write_stack
 
 BATCH, BATCH_OF = 64, {"cuda": 512}
 """The most clients whose examples are in memory at the same time, and that are trained together, by device. An H100 was
@@ -57,6 +59,7 @@ faster with 512 clients together than with 64 or 4,096 (docs/benchmarks.md)."""
 MOST_COMPARED = 100
 """Of a task with more clients, only a sample fits a model alone, unless all need it for their personal models."""
 
+T = TypeVar("T")
 log = structlog.get_logger()
 
 
@@ -94,11 +97,16 @@ class ClientTask:
         """
         if self._protects_units and (self.setting.experiment.transforms or not self.method.traits.clips):
             raise Refused("privacy per image or group needs a method that clips each, and no transforms")
+        if self.task.stacked and self.resources.site:  # a stack would pass by the site's protections
+            raise Refused("a site uploads each update by itself")
         size = expected_size(self.method.form(self.incoming), self._encoding[0])
         self.blobs.check_upload(len(self.task.clients) * size)
-        slots = iter(self.task.clients)
-        while batch := list(islice(slots, BATCH_OF.get(self.device.type, BATCH))):
-            yield from self._train(batch)
+        slots, count = self.task.clients, BATCH_OF.get(self.device.type, BATCH)
+        batches = (slots[start : start + count] for start in range(0, len(slots), count))
+        if self.task.stacked:
+            yield from self._upload_stack([done for batch in batches for done in self._train(batch, self._row)])
+        else:
+            yield from (result for batch in batches for result in self._train(batch, self._upload))
 
     def evaluate(self) -> Iterator[ClientResult]:
         """The results of all clients, in order. Raises store errors and faults of this machine."""
@@ -124,8 +132,9 @@ class ClientTask:
         yield from map(without_scores, results.values()) if self._protects_units else results.values()
 
     @one_thread()  # if other processes are busy, two threads that wait for each other take ten times as long as one
-    def _train(self, slots: list[ClientSlot]) -> list[ClientResult]:
-        results: dict[str, ClientResult] = {}
+    def _train(self, slots: Sequence[ClientSlot], finish: Callable[["_Ready", Update], T]) -> list[T | ClientResult]:
+        """For each client what `finish` makes of its update, or the result that says why it failed."""
+        results: dict[str, T | ClientResult] = {}
         ready: list[_Ready] = []
         for slot in slots:
             try:
@@ -135,7 +144,9 @@ class ClientTask:
         updates = self.method.train_many([r.client for r in ready])
         for r, update in zip(ready, updates, strict=True):
             try:
-                results[r.slot.client] = self._upload(r, update)
+                if isinstance(update, Exception):
+                    raise update
+                results[r.slot.client] = finish(r, update)
             except Exception as e:
                 results[r.slot.client] = self._failed(r.slot, e)
         return [results[slot.client] for slot in slots]
@@ -189,10 +200,8 @@ class ClientTask:
             raise ConfigError(f"{name} trains on the images of all owners at once, which no site has")
         return [self.resources.available(owner, self._modified) for owner in self._owners.clients.values()]
 
-    def _upload(self, ready: "_Ready", update: Update | Exception) -> ClientResult:
-        """Encode and upload a client's update. Raises the error if there is one instead."""
-        if isinstance(update, Exception):
-            raise update
+    def _upload(self, ready: "_Ready", update: Update) -> ClientResult:
+        """Encode and upload a client's update."""
         update = replace(update, tensors=on_device(update.tensors, CPU), private=on_device(update.private, CPU))
         codec, transforms = self._encoding
         if self.setting.experiment.is_protected:  # the loss and the weight would travel unprotected
@@ -203,16 +212,26 @@ class ClientTask:
             transforms = [*transforms, protect]
         encoded = encode_update(ready.client, update, private=ready.private, codec=codec, transforms=transforms)
         private = self.private.write(self.task.run, ready.slot, encoded.private)
-        encodes = ready.encodes + images_used(ready.client.train.x)
-        label = Label(ready.slot.client, update.weight, _finite(update.metrics) | ready.metrics, private, encodes)
+        label = ready.label(update, private)
         # An earlier attempt may have died between its upload and its report. What it uploaded counts.
         data = write_update(encoded.packed, label)
         ref, stored = self.blobs.upload(ready.slot.outputs["update"], data)
-        label = label if stored is data else read_label(stored)
-        return ClientResult(
-            client=ready.slot.client, update=ref, private=label.private, weight=label.weight, metrics=label.metrics,
-            payload_bytes=ref.size, encodes=label.encodes,
-        )  # fmt: skip
+        return _result(ready.slot.client, label if stored is data else read_label(stored), ref, ref.size)
+
+    def _row(self, ready: "_Ready", update: Update) -> Row:
+        return Row(ready.label(update, None), on_device(update.tensors, CPU))
+
+    @one_thread()
+    def _upload_stack(self, done: list[Row | ClientResult]) -> list[ClientResult]:
+        """Upload the updates as one blob. Returns their results and those of the clients that failed."""
+        rows = [row for row in done if isinstance(row, Row)]
+        results = {failed.client: failed for failed in done if isinstance(failed, ClientResult)}
+        if rows:
+            data = write_stack(rows, self._encoding[0], generator(self.task.seed, self.task.base, "codec"))
+            ref, stored = self.blobs.upload(self.task.outputs["updates"], data)
+            for label in [row.label for row in rows] if stored is data else read_labels(stored):
+                results[label.client] = _result(label.client, label, ref, ref.size // len(done))
+        return [results[slot.client] for slot in self.task.clients if slot.client in results]
 
     def _evaluate(self, slot: ClientSlot) -> tuple[ClientResult, Evaluation]:
         owner = self._owner(slot)
@@ -221,7 +240,7 @@ class ClientTask:
         own = on_device(of_method(private), self.device)
         model = self._personal(own) if own else self._shared_model
         queries = getattr(model, "queries", None)  # of a black box
-        test, val = (self._score(model, select(examples, part)) for part in (owner.parts.test, owner.parts.val))
+        test, val = (self._score(model, examples, part) for part in (owner.parts.test, owner.parts.val))
         if queries is not None:
             metrics["queries"] = float(model.queries - queries)
         encodes += images_used(examples.x)
@@ -229,7 +248,7 @@ class ClientTask:
         if self._measures_zero_shot:
             features, more = self.resources.examples(self.setting, owner)
             encodes += more
-            before = self._score(Cosine(self.setting.texts, self.setting.scale), select(features, owner.parts.test))
+            before = self._score(Cosine(self.setting.texts, self.setting.scale), features, owner.parts.test)
         found = Evaluation(owner, examples.y[torch.from_numpy(owner.parts.train)], val, test, before)
         counted = self.setting.experiment.evaluate.per_class
         result = ClientResult(
@@ -239,8 +258,10 @@ class ClientTask:
         )  # fmt: skip
         return result, found
 
-    def _score(self, model: nn.Module, examples: Examples) -> Scored:
-        return Scored(logits_of(model, examples.to(self.device)).cpu(), examples.y)
+    @one_thread()
+    def _score(self, model: nn.Module, examples: Examples, part: Indices) -> Scored:
+        chosen = select(examples, part)
+        return Scored(logits_of(model, chosen.to(self.device)).cpu(), chosen.y)
 
     def _to_compare(self, clients: dict[str, Evaluation]) -> list[ClientSlot]:
         """The clients that fit a model of their own in this task."""
@@ -341,6 +362,18 @@ class _Ready:
     private: Tensors
     metrics: dict[str, float]
     encodes: int
+
+    def label(self, update: Update, private: BlobRef | None) -> Label:
+        """The label of its update. private: where its next private state is."""
+        encodes = self.encodes + images_used(self.client.train.x)
+        return Label(self.slot.client, update.weight, _finite(update.metrics) | self.metrics, private, encodes)
+
+
+def _result(client: str, label: Label, update: BlobRef, payload_bytes: int) -> ClientResult:
+    return ClientResult(
+        client=client, update=update, private=label.private, weight=label.weight, metrics=label.metrics,
+        payload_bytes=payload_bytes, encodes=label.encodes,
+    )  # fmt: skip
 
 
 def _finite(metrics: dict[str, float]) -> dict[str, float]:

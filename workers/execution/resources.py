@@ -239,19 +239,18 @@ class Resources:
         return new.features, new.encodes
 
 
-@one_thread()
 def select(examples: Examples, indices: Indices) -> Examples:
     """The examples at these indices."""
     chosen = torch.from_numpy(indices)
-    return Examples(lazy_images.select(examples.x, chosen), examples.y[chosen])
+    return Examples(lazy_images.select(examples.x, chosen), examples.y.index_select(0, chosen))
 
 
-@one_thread()
 def concatenate(parts: Sequence[Examples]) -> Examples:
     """The examples of one or more parts, in this order."""
     if len(parts) == 1:
         return parts[0]
-    return Examples(lazy_images.concatenate([p.x for p in parts]), torch.cat([p.y for p in parts]))
+    with one_thread():
+        return Examples(lazy_images.concatenate([p.x for p in parts]), torch.cat([p.y for p in parts]))
 
 
 def _modified(folder: Path) -> int:

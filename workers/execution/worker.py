@@ -32,6 +32,7 @@ from quorate.schemas.messages import (
     Task,
     TaskFailure,
     TaskReference,
+    knows_stacks,
     read_message,
     to_loop,
 )
@@ -285,6 +286,7 @@ class Worker:
             fingerprint=self._resources.features(experiment.model.backbone).backbone.fingerprint,
             split=None if is_old_loop else record,
             split_changes=changes,
+            stacks=not self.site and experiment.rounds.clients_per_task > 1 and knows_stacks(sender),
         )
         uploaded, _ = self._blobs.upload(task.outputs["description"], canonical(description))
         return TaskOutput(outputs={"description": uploaded})
