@@ -102,9 +102,17 @@ def repeatable_attention(device: torch.device) -> AbstractContextManager[None]:
     return sdpa_kernel(SDPBackend.MATH) if device.type == "cuda" else nullcontext()
 
 
+def has_fast_bf16(device: torch.device) -> bool:
+    """Whether a device has instructions for products in bf16: AVX-512 BF16, AMX, or compute capability 8.0 (Ampere)."""
+    if device.type == "cuda":
+        return torch.cuda.get_device_capability(device) >= (8, 0)
+    features: dict[str, object] = getattr(torch.cpu, "get_capabilities", dict)()  # an older torch does not tell
+    return device == CPU and any(features.get(name) for name in ("avx512_bf16", "amx_bf16"))
+
+
 def bf16(device: torch.device) -> AbstractContextManager[None]:
     """In this context, a GPU that supports bf16 computes in it (compute capability 8.0, Ampere, and newer)."""
-    supported = device.type == "cuda" and torch.cuda.get_device_capability(device) >= (8, 0)
+    supported = device.type == "cuda" and has_fast_bf16(device)
     return torch.autocast(device.type, torch.bfloat16) if supported else nullcontext()
 
 

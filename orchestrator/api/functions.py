@@ -24,6 +24,7 @@ from quorate.orchestrator.storage import run_folder
 from quorate.orchestrator.storage.journal import read_journal
 from quorate.schemas.errors import Cancelled, ConfigError, RunFailed
 from quorate.schemas.experiment import Experiment, Model
+from quorate.schemas.input_parsing import parse_input
 
 if TYPE_CHECKING:
     from quorate.orchestrator.api.progress import Progress
@@ -61,7 +62,8 @@ def init(
     if verbose:
         print(*proposal.found, sep="\n", file=sys.stderr)
     values = yaml.safe_load(proposal.text)
-    backbone = Model.model_validate(values["model"]["backbone"]).backbone.model_dump(exclude_defaults=True)
+    model = parse_input(Model, {"backbone": values["model"]["backbone"]}, lambda _: None)
+    backbone = model.backbone.model_dump(exclude_defaults=True)
     return dict(values, model={**values["model"], "backbone": backbone}, method={"name": values["method"]})
 
 

@@ -42,6 +42,7 @@ __all__ += ["COLOURS", "DARK", "FLAT", "ICON_SIDE", "MOSTLY", "MOST_NAMES", "SAM
 SIMULATED_OWNERS = 4
 
 PHOTOS = PUBLISHED
+AUTO_PRECISION = f"{{name: {PHOTOS}, params: {{precision: auto}}}}"
 DOWNLOAD = "the first run downloads it (816 MB)"
 TEXT = """\
 # Paths are relative to this file. `quorate check` shows all other settings with their defaults.
@@ -103,7 +104,7 @@ def propose(images: Path, root: str, name: str, cache: Path, choices: Choices | 
         partition=_partition_text(data.partition),
         owners=f"{counted(in_flight, 'owner')}: {listed(list(owners.clients))} ({note})",
         hold_out=f"{_hold_out_text(data)}  # only tests on a domain, and never trains on it",
-        backbone=backbone,
+        backbone=AUTO_PRECISION if backbone == PHOTOS else backbone,
         reason=reason,
         fit=f"\n  fit: {fit}  # {why}" if fit else "",
         method=_method_text(found),

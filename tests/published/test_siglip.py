@@ -60,6 +60,7 @@ def siglip() -> Iterator[OpenClip]:
         time.sleep(60)
         backbone.check_weights()
     with pytest.MonkeyPatch.context() as patch:
+        patch.setattr("quorate.workers.device.has_fast_bf16", lambda _: False)  # the tolerances below are for fp32
         patch.setattr("huggingface_hub.constants.HF_HUB_OFFLINE", True)
         yield backbone
 
@@ -91,6 +92,16 @@ def test_tokens_pixels_and_features_are_those_of_transformers(siglip: OpenClip) 
     assert torch.equal(siglip.encode_images(torch.cat([-pixels] * 3 + [pixels]))[3:], ours[0])
 
 
+def test_auto_is_near_fp32_and_texts_have_the_bits_of_a_full_batch(
+    siglip: OpenClip, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    assert torch.equal(siglip.encode_texts(TEXTS[3:4]), siglip.encode_texts(TEXTS[:4])[3:])
+    monkeypatch.setattr("quorate.workers.device.has_fast_bf16", lambda _: True)
+    auto = OpenClip(OpenClip.Params(repo=PUBLISHED, precision="auto"))
+    rounded, exact = (Features(clip, Path("other-cache")).images([Path(NEW[0])]).features for clip in (auto, siglip))
+    assert 0 < (rounded - exact).norm() < 0.02 * exact.norm()
+
+
 def test_the_fingerprint_stays_and_init_knows_the_size(siglip: OpenClip) -> None:
     assert siglip.fingerprint == "3d1dfb91d026ae3f78a18978a1318609449a4db4d6e950cfc0a95e30b6f2385f"
     files = [file for file in siglip.checkpoint.weights.parent.iterdir() if file.suffix != ".bin"]
@@ -106,7 +117,10 @@ def test_load_py_and_onnx_predict_the_same(
     result: quorate.Result, siglip: OpenClip, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     exported, expected = result.export("exported", onnx=True), result.predict_proba(NEW[0])
-    assert json.loads((exported / "config.json").read_text())["backbone"]["params"] == {"repo": PUBLISHED}
+    assert json.loads((exported / "config.json").read_text())["backbone"]["params"] == {
+        "repo": PUBLISHED,
+        "precision": "auto",
+    }
     assert torch.equal(open_clip.get_tokenizer("local-dir:exported/backbone")(TEXTS), siglip._tokenizer(TEXTS))
     monkeypatch.setattr(sys, "argv", ["load.py", NEW[0]])
     monkeypatch.syspath_prepend(exported)

@@ -3,10 +3,8 @@
 A GPU computes them in each step, because looking an image up would need its pixels on the CPU.
 """
 
-import copy
 import hashlib
 import re
-from collections.abc import Mapping
 from pathlib import Path
 
 import torch
@@ -14,6 +12,8 @@ from torch import nn
 from torch.func import functional_call
 
 from quorate.workers.adapters._activation_cache import cache_of
+from quorate.workers.models._module_copies import replaced
+from quorate.workers.models._packed import packed
 from quorate.workers.setting import Setting
 from quorate.workers.tensors import Tensors
 from quorate.workers.training import one_thread
@@ -48,7 +48,7 @@ class FrozenBlocks:
     def features(self, x: torch.Tensor, weights: Tensors) -> torch.Tensor:
         """The tower's output for images (B, 3, H, W), with other weights in its later blocks."""
         skipped = dict.fromkeys(self._earlier, _Constant(x))
-        rest = _replaced(self._tower, skipped | {self._last: _Constant(torch.cat([self._output(row) for row in x]))})
+        rest = replaced(self._tower, skipped | {self._last: _Constant(torch.cat([self._output(row) for row in x]))})
         features: torch.Tensor = functional_call(rest, weights, (x[:1],))  # the layers before the blocks need an input
         return features
 
@@ -61,7 +61,7 @@ class FrozenBlocks:
     def _compute(self, image: torch.Tensor) -> torch.Tensor:
         """One image at a time, so that the bits do not depend on the batch in which it came first."""
         try:
-            _replaced(self._tower, {self._next: _Stop()})(image[None])
+            packed(replaced(self._tower, {self._next: _Stop()}))(image[None])
         except _Stopped as stopped:
             return stopped.x
         raise AssertionError(f"the tower does not use its block {self._next}")
@@ -88,13 +88,3 @@ class _Stop(nn.Module):
 
     def forward(self, x: torch.Tensor, *_: object, **__: object) -> torch.Tensor:
         raise _Stopped(x)
-
-
-def _replaced(module: nn.Module, parts: Mapping[str, nn.Module]) -> nn.Module:
-    """A copy of a module with other submodules, by their full names. It shares all weights with the original."""
-    for name, part in parts.items():
-        first, _, rest = name.partition(".")
-        child = _replaced(module.get_submodule(first), {rest: part}) if rest else part
-        module = copy.copy(module)
-        module._modules = module._modules | {first: child}
-    return module

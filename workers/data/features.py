@@ -12,8 +12,8 @@ import struct
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import closing
-from dataclasses import dataclass, field, replace
-from functools import partial
+from dataclasses import dataclass, replace
+from functools import cached_property, partial
 from pathlib import Path
 
 import numpy as np
@@ -81,14 +81,31 @@ class _Chunk:
     claimed: dict[str, Path]
 
 
-@dataclass
 class _Result:
-    """Keys of files in order, features by key, images that another process is encoding, and images encoded here."""
+    """The features of some files, which go straight into their rows, so that memory holds them only once.
 
-    keys: list[str] = field(default_factory=list)
-    features: dict[str, bytes] = field(default_factory=dict)
-    claimed: dict[str, Path] = field(default_factory=dict)
-    encodes: int = 0
+    places: the row of each image's first file. sources: that row for each file so far. claimed: images that another
+    process is encoding. encodes: images encoded here.
+    """
+
+    def __init__(self, files: int, dim: int) -> None:
+        self.rows = np.zeros((files, dim), np.float32)
+        self.places, self.sources, self.claimed, self.encodes = dict[str, int](), list[int](), dict[str, Path](), 0
+
+    def add(self, chunk: _Chunk) -> None:
+        for key in chunk.keys:
+            self.sources.append(self.places.setdefault(key, len(self.sources)))
+        self.fill({key: chunk.cached[key] for key in chunk.keys if key in chunk.cached})
+        self.claimed |= chunk.claimed
+
+    def fill(self, features: dict[str, bytes]) -> None:
+        for key, data in features.items():
+            self.rows[self.places[key]] = np.frombuffer(data, "<f2")
+
+    def encoded(self) -> Encoded:
+        copies = [row for row, source in enumerate(self.sources) if row != source]
+        self.rows[copies] = self.rows[[self.sources[row] for row in copies]]
+        return Encoded(torch.from_numpy(self.rows), self.encodes)
 
 
 class Features:
@@ -100,23 +117,27 @@ class Features:
         self.cache = FeatureCache(cache, backbone.fingerprint)
         self._rate, self._chunk_size, self._cached = EncodingRate(), 0, 0
 
+    @cached_property
+    def _image_cache(self) -> FeatureCache:
+        """The same cache, unless this machine computes images in a lower precision."""
+        name = self.backbone.image_fingerprint
+        return self.cache if name == self.backbone.fingerprint else FeatureCache(self.cache.folder, name)
+
     def images(self, paths: Sequence[Path]) -> Encoded:
         """Features in the order of the paths. Raises DataError naming a file that cannot be read."""
-        with self.cache.claims() as claims:
+        with self._image_cache.claims() as claims:
             result = latest = self._encode_unclaimed(paths, claims)
             while latest.claimed:
                 claims.wait(latest.claimed)
                 latest = self._encode_unclaimed(list(latest.claimed.values()), claims)
-                result.features |= latest.features
+                result.rows[[result.places[key] for key in latest.places]] = latest.rows[list(latest.places.values())]
                 result.encodes += latest.encodes
-        data = b"".join(result.features[k] for k in result.keys)
-        rows = np.frombuffer(data, dtype="<f2").reshape(len(result.keys), self.backbone.dim)
-        return Encoded(torch.from_numpy(rows.astype(np.float32)), result.encodes)
+        return result.encoded()
 
     def missing(self, paths: Sequence[Path]) -> list[Path]:
         """One file for each image whose feature is not cached. Raises DataError naming a file that cannot be read."""
         files: dict[str, Path] = {}
-        with self.cache.reading() as cached:
+        with self._image_cache.reading() as cached:
             for start in range(0, len(paths), MAX_CHUNK):
                 by_key = {_key(path): path for path in paths[start : start + MAX_CHUNK]}
                 known = cached(by_key, 2 * self.backbone.dim)
@@ -141,21 +162,20 @@ class Features:
 
     def _encode_unclaimed(self, paths: Sequence[Path], claims: EncodingClaims) -> _Result:
         """Encode the images that no other process is encoding. Holds no claims when it returns."""
-        result, began = _Result(), time.monotonic()
+        result, began = _Result(len(paths), self.backbone.dim), time.monotonic()
         self._chunk_size = self._chunk_size or self._min_chunk
         threaded = len(paths) > min(self._chunk_size, MAX_CHUNK)
         with closing(prefetch(self._chunks(paths, claims), threaded=threaded)) as chunks:
             for chunk in chunks:
-                result.features |= chunk.cached
-                result.keys += chunk.keys
-                result.claimed |= chunk.claimed
+                result.add(chunk)
                 self._cached += len(chunk.keys) - len(chunk.fresh) - len(chunk.claimed)
                 if chunk.fresh:
-                    result.features |= run_to_end(partial(self._encode, chunk))
+                    began += _seconds_of(partial(run_to_end, self.backbone.load)) if not result.encodes else 0
+                    result.fill(run_to_end(partial(self._encode, chunk)))
                     claims.drop(chunk.fresh)
                     result.encodes += len(chunk.fresh)
                     seconds, cached, self._cached = time.monotonic() - began, self._cached, 0
-                    report(Step(len(chunk.fresh), seconds, len(paths) - len(result.keys), cached), self._rate)
+                    report(Step(len(chunk.fresh), seconds, len(paths) - len(result.sources), cached), self._rate)
                     self._resize_chunks(seconds)
                 began = time.monotonic()
         return result
@@ -173,7 +193,7 @@ class Features:
     def _chunks(self, paths: Sequence[Path], claims: EncodingClaims) -> Iterator[_Chunk]:
         """The files in chunks that have at most `_chunk_size` images to encode, already decoded."""
         seen: set[str] = set()  # keys in earlier chunks: they are encoded already, or about to be
-        with self.cache.reading() as cached, DecodingProcesses() as processes, decoders() as pool:
+        with self._image_cache.reading() as cached, DecodingProcesses() as processes, decoders() as pool:
             decode = partial(pool.map, partial(self._pixels, _reader(len(paths), processes)))
             for start in range(0, len(paths), MAX_CHUNK):
                 some = paths[start : start + MAX_CHUNK]
@@ -181,7 +201,7 @@ class Features:
                 files = list(zip(each(_key, some), some, strict=True))
                 known = cached({k for k, _ in files} - seen, 2 * self.backbone.dim)
                 missing = {k: path for k, path in files if k not in known and k not in seen}
-                known |= self.cache.adopt_legacy(missing, 2 * self.backbone.dim, cached, pool)
+                known |= self._image_cache.adopt_legacy(missing, 2 * self.backbone.dim, cached, pool)
                 while files:
                     places = [i for i, (k, _) in enumerate(files) if k not in known and k not in seen]
                     size = min(self._chunk_size, MAX_CHUNK)
@@ -194,7 +214,7 @@ class Features:
 
     def _chunk(self, missing: dict[str, Path], cached: Read, claims: EncodingClaims, decode: Decode) -> _Chunk:
         """Claim images that were not in the cache, and decode those that no other process has claimed."""
-        mine = self.cache.claim(claims, missing)
+        mine = self._image_cache.claim(claims, missing)
         done = cached(mine, 2 * self.backbone.dim)  # by another process since the first look
         claims.drop(done)
         fresh = {k: path for k, path in missing.items() if k in mine and k not in done}
@@ -215,14 +235,20 @@ class Features:
         for path, row in zip(chunk.fresh.values(), rows, strict=True):
             if not bool(row.isfinite().all()):
                 raise DataError(f"cannot use {path}: the backbone's feature of it is not finite in half precision")
-        return self.cache.write(
+        return self._image_cache.write(
             {k: row.numpy().astype("<f2").tobytes() for k, row in zip(chunk.fresh, rows, strict=True)}
         )
 
     def _encode_classes(self, names: dict[str, str], prompts: Sequence[str]) -> dict[str, bytes]:
-        """Features of class names by key. One call encodes all texts, because a backbone pads every call's batch."""
+        """Features of class names by key. One call encodes all texts, which is faster than one for each class."""
         rows = self.backbone.encode_texts([p.replace("{}", name) for name in names.values() for p in prompts])
         return dict(zip(names, map(_mean_direction, torch.split(rows, len(prompts))), strict=True))
+
+
+def _seconds_of(work: Callable[[], None]) -> float:
+    began = time.monotonic()
+    work()
+    return time.monotonic() - began
 
 
 def _mean_direction(rows: torch.Tensor) -> bytes:

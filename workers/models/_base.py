@@ -42,6 +42,11 @@ class Backbone(Protocol):
         """N texts -> float32 (N, D), CPU, raw."""
 
     @property
+    def image_fingerprint(self) -> str:
+        """The name of its image features in the cache. Differs from `fingerprint` where this machine rounds more."""
+        return self.fingerprint
+
+    @property
     def device(self) -> torch.device:
         """Where its towers are. Models that pass through one in training are there too (see `Experiment.device`)."""
         return torch.device("cpu")
@@ -58,7 +63,7 @@ class Backbone(Protocol):
 
     @property
     def image_batch(self) -> int:
-        """How many images it encodes together. Fewer take as long."""
+        """How many images it encodes together."""
         return 32
 
     @property
@@ -68,6 +73,9 @@ class Backbone(Protocol):
 
     def use_cache(self, folder: Path) -> None:
         """Learn of a folder in which it may remember its fingerprint, before that is asked for."""
+
+    def load(self) -> None:
+        """Load the weights now, so that the time for it does not count as encoding."""
 
     def check_weights(self) -> None:
         """Check that the weights fit the architecture, before the model is built. Raises ConfigError."""

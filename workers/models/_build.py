@@ -5,7 +5,7 @@ open_clip is imported only when it is needed.
 
 import logging
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, nullcontext
 from dataclasses import dataclass, replace
 from math import isqrt
@@ -14,6 +14,7 @@ from typing import Any, Literal
 
 import torch
 from torch import nn
+from torch.overrides import TorchFunctionMode
 
 from quorate.schemas.errors import ConfigError
 from quorate.workers.models._reproducible import BATCH
@@ -30,6 +31,9 @@ PATCH_EMBEDDING = "visual.positional_embedding"
 
 MANY_PATCHES = 196
 """With so many patches, a CPU takes 4 % longer per image in a batch of one; with 49 (ViT-B/32), 60 % longer."""
+
+INITIALISERS = {"normal_", "uniform_", "kaiming_uniform_", "erfinv_", "mul_", "add_", "clamp_"}
+"""The operations with which torch and timm draw first weights."""
 
 NAME_ARCHITECTURE = (
     "set model.backbone.params.model to the model they were trained as, or model.backbone.params.weights to a folder "
@@ -48,6 +52,7 @@ class Checkpoint:
     of_transformers: the weights are for transformers. The name is then that of their config, unknown to open_clip.
     vocabulary: the file of SigLIP's tokenizer, for such weights.
     cpu_batch: rows that a CPU encodes together. Another number may change the last bit of features that runs rely on.
+    prefers_bf16: with the precision fp32, images are encoded in bf16 on a device where that is fast.
     """
 
     name: str
@@ -60,6 +65,7 @@ class Checkpoint:
     of_transformers: bool = False
     vocabulary: Path | None = None
     cpu_batch: int = BATCH
+    prefers_bf16: bool = False
 
     @property
     def model_config(self) -> dict[str, Any]:
@@ -96,12 +102,16 @@ def build(checkpoint: Checkpoint, device: torch.device) -> nn.Module:
 
     On the device SHAPES_ONLY only names and shapes are read, and big_vision's files not at all.
     """
+    is_filled_whole = checkpoint.weights.suffix not in ARRAYS
     try:
-        with torch.random.fork_rng(devices=[]):  # the random first weights must not use up the caller's numbers
+        with (
+            torch.random.fork_rng(devices=[]),  # the random first weights must not use up the caller's numbers
+            _WithoutInitialisation() if is_filled_whole else nullcontext(),
+        ):
             model = _empty(checkpoint, device)
     except Exception as e:  # open_clip and its libraries raise all kinds of errors
         raise ConfigError(f"open_clip cannot build {checkpoint.name}: {one_line(e)}") from e
-    if checkpoint.weights.suffix not in ARRAYS:
+    if is_filled_whole:
         _fill(model, read(checkpoint.weights, of_transformers=checkpoint.of_transformers), checkpoint)
     elif device != SHAPES_ONLY:
         _fill_from_arrays(model, checkpoint)
@@ -109,6 +119,18 @@ def build(checkpoint: Checkpoint, device: torch.device) -> nn.Module:
         _use_tanh(model.visual)
     frozen: nn.Module = model.eval().requires_grad_(False)
     return frozen
+
+
+class _WithoutInitialisation(TorchFunctionMode):
+    """Draws no first weights. That takes seconds, and the weights of a file replace them all."""
+
+    def __torch_function__(
+        self, func: Any, types: object, args: Sequence[Any] = (), kwargs: Mapping[str, Any] | None = None
+    ) -> Any:
+        target = args[0] if args else (kwargs or {}).get("tensor")
+        if isinstance(target, nn.Parameter) and func.__name__ in INITIALISERS:
+            return target
+        return func(*args, **(kwargs or {}))
 
 
 def _use_tanh(tower: nn.Module) -> None:

@@ -4,6 +4,7 @@ import copy
 import hashlib
 from abc import abstractmethod
 from collections.abc import Sequence
+from contextlib import nullcontext
 from functools import cached_property
 from pathlib import Path
 from typing import Any
@@ -13,13 +14,16 @@ import torch
 from PIL import Image
 from torch import nn
 
-from quorate.schemas.base import canonical
+from quorate.schemas.base import canonical, digest
 from quorate.schemas.errors import ConfigError
 from quorate.workers import device as devices
 from quorate.workers.models import _prompt_embeddings, _siglip
 from quorate.workers.models._base import Backbone
 from quorate.workers.models._build import SHAPES_ONLY, Checkpoint, Precision, build, library
-from quorate.workers.models._reproducible import batch_size, deterministic, encode
+from quorate.workers.models._module_copies import replaced
+from quorate.workers.models._packed import packed
+from quorate.workers.models._reproducible import BATCH, batch_size, deterministic, encode
+from quorate.workers.models._short_batch import is_known, with_fixed_layout
 from quorate.workers.models._weights import inspect, one_line
 from quorate.workers.models._weights_hash import weights_hash
 from quorate.workers.pixels.image_transform import ImageTransform
@@ -61,6 +65,10 @@ class Clip(Backbone):
         build(self.checkpoint, SHAPES_ONLY)
         self._tokenizer  # noqa: B018  (loaded here, or refused)
 
+    def load(self) -> None:
+        """Build the model. Raises ConfigError."""
+        self._model  # noqa: B018
+
     def use_cache(self, folder: Path) -> None:
         """Remember the hash of the weights in this folder."""
         self._cache = folder
@@ -74,13 +82,18 @@ class Clip(Backbone):
         return hashlib.sha256(canonical([weights, found.architecture, found.preprocess, *other])).hexdigest()
 
     @property
+    def image_fingerprint(self) -> str:
+        """The name of its image features in the cache."""
+        return digest(canonical([self.fingerprint, "auto", "bf16"])) if self._uses_autocast else self.fingerprint
+
+    @property
     def dim(self) -> int:
         """Length of a feature vector."""
         return int(self.checkpoint.architecture["embed_dim"])
 
     @property
     def image_batch(self) -> int:
-        """How many images it encodes together. Fewer are padded."""
+        """How many images it encodes together."""
         return batch_size(self.device, self.checkpoint.cpu_image_batch)
 
     @cached_property
@@ -101,15 +114,23 @@ class Clip(Backbone):
 
     def encode_images(self, batch: torch.Tensor) -> torch.Tensor:
         """Features of preprocessed images: float32 (B, 3, H, W) -> float32 (B, D) on CPU, raw, not normalised."""
-        model, dtype, size = self._model, DTYPES[self.checkpoint.precision], self.checkpoint.cpu_image_batch
-        return encode(lambda rows: model.encode_image(rows.to(dtype)), batch, self.device, self.dim, size)
+        model, dtype = self._image_encoder, DTYPES[self.checkpoint.precision]
+
+        def tower(rows: torch.Tensor) -> torch.Tensor:
+            with torch.autocast(self.device.type, torch.bfloat16) if self._uses_autocast else nullcontext():
+                features: torch.Tensor = model.encode_image(rows.to(dtype))
+            return features
+
+        size, short = self.checkpoint.cpu_image_batch, self._allows_short_batch("vision_cfg")
+        return encode(tower, batch, self.device, self.dim, size, short=short)
 
     def encode_texts(self, texts: Sequence[str]) -> torch.Tensor:
         """Features of N texts: float32 (N, D) on CPU, raw, not normalised. Longer texts than the context are cut."""
         if not texts:
             return torch.zeros(0, self.dim)
-        tower, tokens = self._model.encode_text, self._tokenizer(list(texts))
-        return encode(tower, tokens, self.device, self.dim, self.checkpoint.cpu_batch)
+        short, tokens = self._allows_short_batch("text_cfg"), self._tokenizer(list(texts))
+        model: Any = with_fixed_layout(self._model) if short else self._model
+        return encode(model.encode_text, tokens, self.device, self.dim, self.checkpoint.cpu_batch, short=short)
 
     def overlong(self, texts: Sequence[str]) -> list[str]:
         """The texts that are too long for the text tower to read to the end. Builds no model. Raises ConfigError."""
@@ -151,6 +172,25 @@ class Clip(Backbone):
     @cached_property
     def _model(self) -> Any:
         return build(self.checkpoint, self.device)
+
+    @cached_property
+    def _uses_autocast(self) -> bool:
+        """Whether the products of the frozen image tower are in bf16, although its weights are in fp32."""
+        return self.checkpoint.prefers_bf16 and devices.has_fast_bf16(self.device)
+
+    @cached_property
+    def _image_encoder(self) -> Any:
+        """The model for `encode_images`. Where images pass one at a time, its image tower has packed weights."""
+        if self.image_batch == 1 and self.checkpoint.precision == "fp32":
+            dtype = torch.bfloat16 if self._uses_autocast else torch.float32
+            return replaced(self._model, {"visual": packed(self._model.visual, dtype)})
+        return with_fixed_layout(self._model) if self._allows_short_batch("vision_cfg") else self._model
+
+    def _allows_short_batch(self, tower: str) -> bool:
+        """Whether the last batch of a tower is computed without padding. tower: the name of its config."""
+        found = self.checkpoint
+        is_slow_here = found.cpu_batch < BATCH and self.device == devices.CPU
+        return is_slow_here and found.precision == "fp32" and is_known(found.architecture[tower])
 
     @cached_property
     def _transform(self) -> Any:

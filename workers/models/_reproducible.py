@@ -2,11 +2,12 @@
 
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext
 from threading import Lock
 
 import torch
 
+from quorate.workers.models._short_batch import ShortBatch
 from quorate.workers.standard_settings import exact_arithmetic
 
 _THREAD_SETTING = Lock()
@@ -35,19 +36,22 @@ def encode(
     device: torch.device,
     dim: int,
     cpu_batch: int = BATCH,
+    *,
+    short: bool = False,
 ) -> torch.Tensor:
     """The output of a tower for N rows, float32 (N, dim) on CPU. The rows are computed in batches of a fixed size.
 
     Each batch runs on one thread, because dividing it among threads would change its bits. The process's torch threads
-    compute different batches instead.
+    compute different batches instead. short: compute the last batch as a ShortBatch, and do not pad it.
     """
+    size = batch_size(device, cpu_batch)
 
     def run(rows: torch.Tensor) -> torch.Tensor:
-        with torch.no_grad():
+        rows = rows if short else _padded(rows, size)
+        with torch.no_grad(), ShortBatch(len(rows), size) if len(rows) < size else nullcontext():
             return tower(_on(device, rows)).float().cpu()
 
-    size = batch_size(device, cpu_batch)
-    batches = [_padded(rows, size) for rows in torch.split(batch, size)] if len(batch) else []
+    batches = list(torch.split(batch, size)) if len(batch) else []
     with deterministic() as threads:
         parallel = PARALLEL.get(device.type, threads)
         found = _run_all(run, batches, parallel) or _run_all(run, batches, 1)

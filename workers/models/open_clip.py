@@ -11,7 +11,7 @@ from difflib import get_close_matches
 from importlib.util import find_spec
 from pathlib import Path
 from textwrap import shorten
-from typing import Any, Self
+from typing import Any, Literal, Self
 
 import structlog
 from pydantic import model_validator
@@ -51,6 +51,7 @@ class OpenClip(Clip):
         (`local-dir:`), which needs no other parameter; without it the tag's file is downloaded. For a local file,
         images are preprocessed as for its tag, or as for OpenAI's models. quick_gelu: whether a file without a tag was
         trained with QuickGELU (OpenAI's, MetaCLIP's and some DFN's were). precision: of the computation in the towers.
+        `auto` encodes images in bf16 where the processor or card has fast instructions for it, and is fp32 otherwise.
         repo: a CLIP or SigLIP of transformers on the Hugging Face hub, e.g. google/siglip-base-patch16-224, or
         NAME@REVISION. A folder that transformers has saved goes into `weights`. fit: `model.fit` sets it.
         """
@@ -59,7 +60,7 @@ class OpenClip(Clip):
         pretrained: str | None = None
         weights: Path | None = None
         quick_gelu: bool | None = None
-        precision: Precision = "fp32"
+        precision: Precision | Literal["auto"] = "fp32"
         repo: str | None = None
         fit: FitParameter = None
 
@@ -90,19 +91,25 @@ class OpenClip(Clip):
 
     @property
     def untrained(self) -> str:
-        """A reason unless the precision is fp32, the only one for training."""
-        precision, hint = self.params.precision, "set model.backbone.params.precision: fp32"
+        """A reason unless the weights are in fp32, the only precision for training."""
+        precision, hint = self._precision, "set model.backbone.params.precision: fp32"
         return "" if precision == "fp32" else f"is in {precision} and can only be trained in fp32; {hint}"
+
+    @property
+    def _precision(self) -> Precision:
+        """That of the weights."""
+        return "fp32" if self.params.precision == "auto" else self.params.precision
 
     def find(self) -> Checkpoint:
         """The architecture and its weights, downloaded if necessary. Raises ConfigError."""
         found = self._locate()
-        if self.params.precision != "fp32" and "multimodal_cfg" in found.architecture:
+        if self._precision != "fp32" and "multimodal_cfg" in found.architecture:
             raise ConfigError("open_clip computes CoCa only in fp32", hint="leave out model.backbone.params.precision")
         size = found.architecture["vision_cfg"].get("image_size", 224)
         preprocess = with_fit({"size": size} | PREPROCESS | found.preprocess, self.params.fit)
         batch = CPU_BATCH if isinstance(size, int) and size >= FULL_SIZE else found.cpu_batch
-        return replace(found, preprocess=preprocess, precision=self.params.precision, cpu_batch=batch)
+        is_auto = self.params.precision == "auto"
+        return replace(found, preprocess=preprocess, precision=self._precision, cpu_batch=batch, prefers_bf16=is_auto)
 
     def _locate(self) -> Checkpoint:
         model, where = self.params.model or "", self.params.weights

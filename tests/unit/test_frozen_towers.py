@@ -1,0 +1,143 @@
+"""What makes a frozen tower faster: short batches, packed weights, and bf16 with `precision: auto`."""
+
+import json
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+import open_clip
+import pytest
+import torch
+from safetensors.torch import save_file
+from torch import nn
+from torch.utils._python_dispatch import TorchDispatchMode
+
+from quorate.workers import device
+from quorate.workers.data.features import Features
+from quorate.workers.models import _packed, _short_batch
+from quorate.workers.models._packed import packed
+from quorate.workers.models._reproducible import encode
+from quorate.workers.models.open_clip import OpenClip
+from quorate.workers.tensors import generator
+from tests.support.toys import paint
+
+TEXT = {"context_length": 20, "vocab_size": 49408, "width": 32, "heads": 2, "layers": 2}
+VISION = {
+    "B/32": {"image_size": 224, "patch_size": 56, "width": 64, "head_width": 32, "layers": 2},
+    "three heads": {"image_size": 224, "patch_size": 56, "width": 96, "head_width": 32, "layers": 1},
+    "B/16": {"image_size": 224, "patch_size": 16, "width": 32, "head_width": 16, "layers": 1},
+    "ResNet": {"image_size": 224, "layers": [1, 1, 1, 1], "width": 4, "head_width": 32},
+}
+PIXELS = torch.randn(4, 3, 224, 224, generator=generator(0))
+
+
+def clip(folder: Path, vision: str = "B/16", precision: Any = "fp32") -> OpenClip:
+    """A narrow CLIP with random weights, which counts as large because of its 224 pixels."""
+    config = {"embed_dim": 16, "vision_cfg": VISION[vision], "text_cfg": TEXT}
+    if not (folder / "open_clip_config.json").exists():
+        draw = generator(0)
+        with torch.random.fork_rng():
+            tensors = open_clip.CLIP(**config).state_dict()
+        noisy = {k: t + 0.05 * torch.randn(t.shape, generator=draw) if t.dim() else t for k, t in tensors.items()}
+        save_file(noisy, folder / "open_clip_model.safetensors")
+        (folder / "open_clip_config.json").write_text(json.dumps({"model_cfg": config}))
+    return OpenClip(OpenClip.Params(weights=folder, precision=precision))
+
+
+@pytest.mark.parametrize("vision", VISION)
+def test_few_rows_have_the_bits_of_a_full_batch(tmp_path: Path, vision: str) -> None:
+    backbone, texts = clip(tmp_path, vision), ["a dog", "two cats in the rain", "", "boat"]
+    images, features = backbone.encode_images(PIXELS), backbone.encode_texts(texts)
+    for start in (3, 2, 1, 3, 2, 1):  # the first time, each shape is compared
+        assert torch.equal(backbone.encode_images(PIXELS[start:]), images[start:])
+        assert torch.equal(backbone.encode_texts(texts[start:]), features[start:])
+
+
+class Kernels(TorchDispatchMode):
+    """Notes the rows of each product. error: what it adds to the result, by their number."""
+
+    def __init__(self, error: Callable[[int], float]) -> None:
+        super().__init__()
+        self.error, self.rows = error, list[int]()
+
+    def __torch_dispatch__(self, func: Any, types: Any, args: Any = (), kwargs: Any = None) -> Any:
+        if func is not torch.ops.aten.mm.default:
+            return func(*args, **(kwargs or {}))
+        self.rows.append(len(args[0]))
+        return torch.stack([(row[:, None] * args[1]).sum(dim=0) for row in args[0]]) + self.error(len(args[0]))
+
+
+@pytest.mark.parametrize(("error", "later"), [(lambda _: 0.0, 1), (lambda rows: rows / 1000, 4)])
+def test_a_product_is_padded_only_if_its_kernel_rounds_differently(
+    monkeypatch: pytest.MonkeyPatch, error: Callable[[int], float], later: int
+) -> None:
+    monkeypatch.setattr(_short_batch, "_ROUNDS_ALIKE", {})
+    x, weight = torch.randn(2, 4, 4, generator=generator(0))
+    with Kernels(error) as kernels:
+        expected = (x @ weight)[:1]
+        for _ in range(2):
+            with _short_batch.ShortBatch(1, 4):
+                assert torch.equal(x[:1] @ weight, expected)
+    assert kernels.rows == [4, 4, 1, later]
+
+
+@pytest.mark.parametrize(("short", "sizes"), [(True, [4, 1]), (False, [4, 4])])
+def test_only_a_known_tower_gets_a_short_batch(short: bool, sizes: list[int]) -> None:
+    seen: list[int] = []
+    encode(lambda rows: seen.append(len(rows)) or rows, torch.ones(5, 2), device.CPU, 2, 4, short=short)
+    assert sorted(seen, reverse=True) == sizes
+    assert _short_batch.is_known(VISION["B/32"]) and not _short_batch.is_known({"timm_model_name": "convnext_base"})
+
+
+@pytest.mark.parametrize("lacks", ["nothing", "operations", "memory"])
+def test_a_packed_tower_computes_the_same(monkeypatch: pytest.MonkeyPatch, lacks: str) -> None:
+    tower = nn.Sequential(nn.Linear(24, 40), nn.GELU(), nn.Linear(40, 8, bias=False)).requires_grad_(False)
+    if lacks == "operations":
+        monkeypatch.setattr(torch.ops, "mkl", object(), raising=False)
+    if lacks == "memory":
+        monkeypatch.setattr(_packed, "MAX_BYTES", 100)
+    x = torch.randn(1, 20, 24, generator=generator(0))
+    torch.testing.assert_close(packed(tower)(x), tower(x))
+    is_packed = any(_packed._PRODUCTS.get(tower[0], {}).values())
+    assert is_packed == (lacks == "nothing" and torch.backends.mkl.is_available())
+    assert "forward" not in vars(tower[0])
+
+
+def test_auto_keeps_its_rounded_features_apart_and_fits_a_run_in_fp32(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    paths = sorted(paint(tmp_path / "images", domains=["noisy"], per_class=1).rglob("*.png"))
+
+    def on_machine(precision: str, *, fast: bool) -> Features:
+        monkeypatch.setattr(device, "has_fast_bf16", lambda _: fast)
+        return Features(clip(tmp_path, precision=precision), tmp_path / "cache")
+
+    auto = on_machine("auto", fast=True)
+    rounded = auto.images(paths)
+    exact = on_machine("fp32", fast=True).images(paths)
+    assert rounded.encodes == exact.encodes == len(paths)
+    assert 0 < (rounded.features - exact.features).norm() < 0.03 * exact.features.norm()
+    for fast, expected in ((True, rounded), (False, exact)):
+        again = on_machine("auto", fast=fast).images(paths)
+        assert again.encodes == 0 and torch.equal(again.features, expected.features)
+    plain, other = clip(tmp_path), auto.backbone
+    assert isinstance(other, OpenClip) and (other.fingerprint, other.scale) == (plain.fingerprint, plain.scale)
+    assert torch.equal(other.encode_texts(["boat"]), plain.encode_texts(["boat"]))
+    assert torch.equal(other.image_tower()(PIXELS), plain.image_tower()(PIXELS))
+
+
+@pytest.mark.parametrize("vision", VISION)
+def test_in_bf16_an_image_has_the_same_bits_in_any_batch(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, vision: str
+) -> None:
+    monkeypatch.setattr(device, "has_fast_bf16", lambda _: True)
+    backbone = clip(tmp_path, vision, "auto")
+    assert torch.equal(backbone.encode_images(PIXELS[3:]), backbone.encode_images(PIXELS)[3:])
+
+
+@pytest.mark.parametrize(("features", "fast"), [("avx512_f", False), ("avx512_bf16", True), ("amx_bf16", True)])
+def test_bf16_needs_instructions_for_it(monkeypatch: pytest.MonkeyPatch, features: str, fast: bool) -> None:
+    monkeypatch.setattr(torch.cpu, "get_capabilities", lambda: {features: True}, raising=False)
+    assert device.has_fast_bf16(device.CPU) == fast and not device.has_fast_bf16(torch.device("mps"))
+    monkeypatch.delattr(torch.cpu, "get_capabilities")
+    assert not device.has_fast_bf16(device.CPU)
