@@ -40,6 +40,10 @@ class ApprovalPending(Refused):
     """The site's owner has not approved the experiment yet. The same task may succeed later."""
 
 
+class StillEncoding(QuorateError):
+    """A site has too many images left to encode for the deadline of a task. The same task will succeed later."""
+
+
 class DataError(QuorateError):
     """Images, folders, splits or partitions are not usable.
 

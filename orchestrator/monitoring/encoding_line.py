@@ -1,11 +1,12 @@
 """The line that says how many images are encoded, of how many, and how long the rest takes."""
 
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Sequence
+from dataclasses import dataclass
 
 from quorate.orchestrator.formatting import duration
 from quorate.schemas.events import AnsweredEvent, DescribedEvent
-from quorate.workers.data.encoding_progress import Step
+from quorate.workers.data.encoding_progress import EncodingRate, Step
 
 TASK = "v0-encode-"
 """How the ids of tasks that encode begin. The site and a number follow."""
@@ -13,14 +14,30 @@ TASK = "v0-encode-"
 POOL = "pool"
 
 
+@dataclass
+class _Worker:
+    """A process, and the images that it has encoded since its first answer. Before that it also loaded the model."""
+
+    first_at: float
+    encoded: int = 0
+    per_second: float = 0.0
+
+    def add(self, answer: AnsweredEvent, at: float) -> None:
+        if at > self.first_at:
+            self.encoded += answer.encodes
+            self.per_second = self.encoded / (at - self.first_at)
+        elif answer.seconds:
+            self.per_second = answer.encodes / answer.seconds
+
+
 class EncodingLine:
     """Counts by site. A cache may hold some of the remaining images, so the time left is an upper estimate."""
 
     def __init__(self, sites: Sequence[str] | None) -> None:
         self._sites = sites or ()
-        self._total, self._done, self._encoded = Counter[str](), Counter[str](), Counter[str]()
-        self._seconds: dict[str, float] = {}
-        self._began: dict[str, float] = {}
+        self._total, self._done, self._rate = Counter[str](), Counter[str](), EncodingRate()
+        self._per_second: dict[str, float] = {}
+        self._workers: defaultdict[str, dict[str, _Worker]] = defaultdict(dict)
 
     def expect(self, described: DescribedEvent) -> None:
         """Learn how many images the clients of each site have."""
@@ -30,25 +47,31 @@ class EncodingLine:
 
     def after_step(self, step: Step) -> str:
         """The line after this process has encoded some images."""
-        self._done[POOL] += step.cached
-        self._add(POOL, step.encoded, self._seconds.get(POOL, 0.0) + step.seconds, step.left)
+        self._rate.add(step)
+        self._add(POOL, step.cached + step.encoded, step.left)
+        self._per_second[POOL] = self._rate.per_second
         return self._text()
 
     def after_task(self, answer: AnsweredEvent, at: float) -> str:
-        """The line after a worker has answered a task. The processes of a site may work at the same time."""
+        """The line after a worker has answered a task. The processes of a site work at the same time."""
         site = answer.task.removeprefix(TASK).rpartition("-")[0]
-        self._add(site, answer.encodes, at - self._began.setdefault(site, at - answer.seconds), 0)
+        self._add(site, answer.encodes, 0)
+        if answer.encodes:
+            workers = self._workers[site]
+            workers.setdefault(answer.worker, _Worker(at)).add(answer, at)
+            if any(worker.encoded for worker in workers.values()):
+                self._per_second[site] = sum(worker.per_second for worker in workers.values())
         return self._text()
 
-    def _add(self, site: str, encoded: int, seconds: float, left: int) -> None:
-        self._encoded[site] += encoded
-        self._done[site] += encoded
-        self._seconds[site] = seconds
+    def _add(self, site: str, done: int, left: int) -> None:
+        self._done[site] += done
         self._total[site] = max(self._total[site], self._done[site] + left)  # held-out images are not announced
 
     def _text(self) -> str:
         line = f"encoding images: {self._done.total():,} of {self._total.total():,}"
-        left_s = {s: (self._total[s] - self._done[s]) * self._seconds[s] / n for s, n in self._encoded.items() if n}
+        left_s = {
+            site: (self._total[site] - self._done[site]) / rate for site, rate in self._per_second.items() if rate
+        }
         if max(left_s.values(), default=0) <= 0:
             return line
         slowest = max(left_s, key=left_s.__getitem__)

@@ -36,10 +36,34 @@ def test_images_that_were_not_announced_raise_the_total() -> None:
 
 
 def test_the_slowest_site_decides_and_its_processes_work_at_the_same_time() -> None:
-    line = expecting(["st-anne", "west"], {"st-anne.a": 100, "st-anne.b": 120, "west": 1000})
-    for task, encodes in (("west-0", 500), ("west-1", 0), ("st-anne-2", 10), ("st-anne-3", 10)):
-        text = line.after_task(AnsweredEvent(task=f"v0-encode-{task}", encodes=encodes, seconds=30), at=100)
-    assert text == "encoding images: 520 of 1,220, up to 5 min left at st-anne"  # 200 images at 20 in 30 s
+    line = expecting(["st-anne", "west"], {"st-anne.a": 100, "st-anne.b": 124, "west": 1000})
+
+    def answers(at: float, **encodes: int) -> str:
+        for worker, site in {"a": "west", "b": "st-anne", "c": "st-anne"}.items():
+            answer = AnsweredEvent(task=f"v0-encode-{site}-0", worker=worker, encodes=encodes[worker], seconds=30)
+            text = line.after_task(answer, at)
+        return text
+
+    assert answers(100, a=100, b=2, c=2) == "encoding images: 104 of 1,224"  # these tasks also loaded the model
+    assert answers(130, a=400, b=10, c=10) == "encoding images: 524 of 1,224, up to 5 min left at st-anne"  # 20 in 30 s
+
+
+def test_loading_the_model_does_not_count_as_encoding(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    clock, steps = SimpleNamespace(now=0.0, monotonic=lambda: clock.now), list[Step]()
+
+    class SlowToLoad(ToyBackbone):
+        def load(self) -> None:
+            clock.now = max(clock.now, 100)
+
+        def encode_images(self, batch: torch.Tensor) -> torch.Tensor:
+            self.load()
+            clock.now += len(batch)
+            return super().encode_images(batch)
+
+    monkeypatch.setattr(features, "time", clock)
+    with encoding_progress.reporting_to(steps.append):
+        Features(SlowToLoad(SlowToLoad.Params()), tmp_path).images(sorted(paint(tmp_path, per_class=1).rglob("*.png")))
+    assert steps and all(step.seconds == step.encoded for step in steps)
 
 
 def test_a_worker_logs_done_total_and_time_left(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -1,15 +1,56 @@
-"""Fills the feature cache before the first round of a run, a little in each `encode` task."""
+"""Fills the feature cache without missing a deadline: a little in each `encode` task, before the first round of a run.
+
+A site that was not there then encodes in its other tasks, and asks for more time.
+"""
 
 import contextlib
+import time
 from collections.abc import Sequence
+from math import ceil
 from pathlib import Path
 
-from quorate.workers.data.encoding_progress import EncodingRate, Step, log_if_due, reporting_to
+from quorate.schemas.errors import DataError, StillEncoding
+from quorate.schemas.messages import Task
+from quorate.schemas.names import unknown_names
+from quorate.workers.data.encoding_progress import EncodingRate, Listener, Step, log_if_due, reporting_to
 from quorate.workers.data.features import Features
 from quorate.workers.data.owners import Owners
+from quorate.workers.execution.resources import Resources
 
 SHARE = 1 / 20
 """The share of its deadline for which a task encodes. One process can then answer all tasks that are sent together."""
+
+LATE_SHARE = 2 / 3
+"""The share of its deadline after which any other task of a site stops encoding."""
+
+
+def within_deadline(started: float, deadline_s: float) -> Listener:
+    """A listener that logs progress, and raises StillEncoding when the task that started then must answer."""
+    logged, overall = EncodingRate(), EncodingRate()
+
+    def note(step: Step) -> None:
+        log_if_due(step, logged)
+        overall.add(step)
+        if step.left and time.monotonic() - started >= LATE_SHARE * deadline_s:
+            minutes = ceil(step.left / overall.per_second / 60)
+            raise StillEncoding(f"still encoding images: {step.left:,} left, up to {minutes} min")
+
+    return note
+
+
+def encode_before_joining(task: Task, owners: Owners, resources: Resources) -> None:
+    """Encode the images of a site that describes itself to a run that has begun, if it fits that run."""
+    agreed = resources.read_setting(task.setting)
+    features = resources.features(agreed.experiment.model.backbone)
+    is_late = agreed.fingerprint == features.backbone.fingerprint  # a run has none before version 0
+    if is_late and features.backbone.is_slow and not unknown_names(owners.classes, agreed.classes or ()):
+        resources.setting(task.setting)  # encodes the class texts
+        with contextlib.suppress(DataError):  # the rounds report it
+            features.images(_all_paths(owners))
+
+
+def _all_paths(owners: Owners) -> list[Path]:
+    return [path for owner in (owners.clients | owners.held_out).values() for path in owner.images.paths]
 
 
 class _TimeIsUp(Exception):
@@ -27,7 +68,7 @@ class CacheFiller:
         """Encode some images and return their number, which is 0 only if all are cached. Raises DataError."""
         if owners is not self._owners:
             self._owners, self._position, self._is_done, self._rate = owners, 0, False, EncodingRate()
-        paths = [path for owner in (owners.clients | owners.held_out).values() for path in owner.images.paths]
+        paths = _all_paths(owners)
         steps: list[Step] = []
 
         def note(step: Step) -> None:

@@ -26,6 +26,7 @@ from quorate.schemas.errors import (
     PluginError,
     QuorateError,
     Refused,
+    StillEncoding,
     StoreError,
     WorkerFault,
 )
@@ -60,7 +61,7 @@ def task_failure(task: Task | TaskReference, error: Exception, site: Site | None
     return TaskFailure(
         run=task.run, task_id=task.task_id, attempt=task.attempt, code=failure_code(error, site), message=message,
         unreadable=isinstance(error, DataError), refused=site is not None and is_refusal(error),
-        pending=isinstance(error, ApprovalPending),
+        pending=isinstance(error, ApprovalPending | StillEncoding),
     )  # fmt: skip
 
 
@@ -89,7 +90,7 @@ def failure_code(error: Exception, site: Site | None = None) -> Literal["client"
         return "grant"
     if isinstance(error, ConnectionTooSlow):
         return "client" if site else "infra"
-    return "infra" if isinstance(error, BlobError | StoreError) or machine_fault(error) else "client"
+    return "infra" if isinstance(error, BlobError | StoreError | StillEncoding) or machine_fault(error) else "client"
 
 
 def machine_fault(error: Exception) -> WorkerFault | None:

@@ -39,10 +39,11 @@ from quorate.schemas.messages import (
 from quorate.schemas.validation_errors import error_text
 from quorate.workers import device
 from quorate.workers.class_texts import check_classes
+from quorate.workers.data.encoding_progress import reporting_to
 from quorate.workers.data.owners import Owner
 from quorate.workers.execution import training_device
 from quorate.workers.execution.blob_client import BlobClient, FutureUpload
-from quorate.workers.execution.cache_filler import CacheFiller
+from quorate.workers.execution.cache_filler import CacheFiller, encode_before_joining, within_deadline
 from quorate.workers.execution.client_tasks import ClientTask
 from quorate.workers.execution.failures import machine_fault, redact_urls, task_failure, version_mismatch
 from quorate.workers.execution.heartbeat import HEARTBEAT_S, INTERVAL_S, repeating, report
@@ -158,7 +159,8 @@ class Worker:
             task = fetch_task(message, self._blobs)
             if self._gate:
                 self._gate.admit(task, self._resources.read_setting(task.setting).experiment)
-            output = self._describe(task, sender) if task.kind == "describe" else self._execute(task)
+            with reporting_to(within_deadline(started, task.deadline_s)) if self.site else contextlib.nullcontext():
+                output = self._describe(task, sender) if task.kind == "describe" else self._execute(task)
         except Exception as e:  # whatever a plugin or a library raises fails this task, not the worker
             if self.files and type(e) in (BlobError, StoreError):
                 raise
@@ -190,7 +192,7 @@ class Worker:
         if task.kind == "init":
             return self._init(task, setting, method)
         if task.kind == "encode":
-            return self._encode(task, setting)
+            return self._encode(task, setting, method)
         if task.kind == "merge":
             return self._refine(task, setting, method)
         run = self._by_variant if method.traits.mixed else self._clients
@@ -275,6 +277,7 @@ class Worker:
         if self._gate:
             training = [name for name, owner in owners.clients.items() if len(owner.parts.train)]
             self._gate.admit_owners((owners.clients | owners.held_out).values(), training)
+        encode_before_joining(task, owners, self._resources)
         is_old_loop = sender == "" or (sender or "").startswith(("0.2.", "0.3."))
         description = Description(
             site=self.site.name if self.site else None,
@@ -303,11 +306,14 @@ class Worker:
         data, later = write_state(state, verdict.warnings), self._training_upload(state, setting, method)
         return TaskOutput(outputs={"state": self._blobs.upload(task.outputs["state"], data, later)[0]})
 
-    def _encode(self, task: Task, setting: Setting) -> TaskOutput:
-        """Put some more features into the cache."""
+    def _encode(self, task: Task, setting: Setting, method: Method) -> TaskOutput:
+        """Put some more features into the cache. When all are there, load the towers that the method trains with."""
         features = self._resources.features(setting.experiment.model.backbone)
         owners = self._resources.owners_in(task)
-        return TaskOutput(encodes=self._filler.fill(features, owners, task.deadline_s))
+        encodes = self._filler.fill(features, owners, task.deadline_s)
+        if not encodes:
+            method.init(setting)
+        return TaskOutput(encodes=encodes)
 
     def _training_upload(self, state: State, setting: Setting, method: Method) -> FutureUpload | None:
         """What each training task of the pool will upload; None for sites, whose connections differ."""
