@@ -1,7 +1,7 @@
 """Measures the work on a GPU: `python -m scripts.bench_gpu` prints the figures and writes the benchmark pages.
 
 See benchmarks/gpu.py. `--device cpu --small` only tests the script. With `--photos IMAGES` it measures the rows of
-benchmarks/tower instead, with SigLIP on these images.
+benchmarks/tower instead, on these images: with SigLIP, or with the bundled `tiny` if `--small`.
 """
 
 import json
@@ -15,7 +15,9 @@ from benchmarks import page
 from benchmarks.gpu import Card, line, measure, named
 from benchmarks.machine import here
 from benchmarks.tower import parts
+from benchmarks.tower.timing import SIGLIP
 from quorate import __version__
+from quorate.schemas.base import Choice
 from quorate.workers import device as devices
 
 LATEST_S = 540
@@ -34,9 +36,10 @@ def main(name: str, small: bool, out: Path | None, photos: Path | None) -> None:
         raise click.UsageError("--device cuda, or --device cpu --small")
     device = devices.best() if name == "cuda" else torch.device("cpu")
     if photos:
-        if name != "cuda":
-            raise click.UsageError("on a CPU, run python -m benchmarks.tower")
-        click.echo(parts.record(photos, parts.ON_GPU, out or parts.RESULTS / "gpu.json"))
+        if small and not out:
+            raise click.UsageError("--photos with --small needs --out")
+        backbone = Choice(name="tiny") if small else SIGLIP
+        click.echo(parts.record(photos, parts.ON_GPU, (out or parts.RESULTS / "gpu.json").absolute(), backbone))
         return
     if out or small:
         _record(device, small, out)

@@ -2,6 +2,7 @@
 
 import json
 from collections.abc import Callable, Iterable, Mapping
+from dataclasses import dataclass
 from itertools import chain
 from pathlib import Path
 from statistics import median
@@ -10,7 +11,7 @@ import click
 
 from benchmarks.markdown import table
 from benchmarks.tower import encoding, lora, runs
-from benchmarks.tower.timing import BACKBONE, QUORATE, Row
+from benchmarks.tower.timing import QUORATE, SIGLIP, Row
 from quorate.infra import logs
 from quorate.schemas.base import Choice
 from quorate.workers.device import use_exact_arithmetic
@@ -20,32 +21,45 @@ from quorate.workers.plugins import load
 RESULTS = Path(__file__).parents[1] / "results" / "tower"
 IMAGES = click.Path(exists=True, file_okay=False, resolve_path=True, path_type=Path)
 
-Part = Callable[[Clip, Path, list[Path]], Iterable[Row]]
-"""From the backbone, the folder of images and its files to lines of the table."""
+
+@dataclass(frozen=True)
+class Subject:
+    """What is measured: a backbone as an experiment names it and as it is loaded, and a folder with its files."""
+
+    backbone: Choice
+    clip: Clip
+    images: Path
+    paths: list[Path]
+
+
+Part = Callable[[Subject], Iterable[Row]]
+"""Measures some lines of the table."""
 
 ON_CPU: dict[str, Part] = {
-    "predict": lambda clip, images, paths: runs.prediction(clip, images, paths[0], 9),
-    "texts": lambda clip, *_: chain(*(encoding.class_texts(clip, count, 5) for count in (2, 10))),
-    "small": lambda clip, _, paths: encoding.files(clip, paths[:3], 5, runtimes=False),
-    "files": lambda clip, _, paths: encoding.files(clip, paths[:8], 3, runtimes=True),
-    "lora": lambda clip, _, paths: chain(*(lora.last_blocks(clip, paths[:24], blocks, 1) for blocks in (1, 2))),
-    "second": lambda clip, images, _: runs.second_run(clip, images, 3),
+    "predict": lambda s: runs.prediction(s.clip, s.backbone, s.images, s.paths[0], 9),
+    "texts": lambda s: chain(*(encoding.class_texts(s.clip, count, 7) for count in (2, 10))),
+    "small": lambda s: encoding.files(s.clip, s.paths[:3], 5, runtimes=False),
+    "files": lambda s: encoding.files(s.clip, s.paths[:8], 3, runtimes=True),
+    "fresh": lambda s: encoding.files_in_new_process(s.clip, s.backbone, s.paths[:160]),
+    "limit": lambda s: encoding.limit(s.clip, s.paths[0], 9),
+    "lora": lambda s: chain(*(lora.last_blocks(s.clip, s.paths[:8], blocks, 3) for blocks in (1, 2))),
+    "second": lambda s: runs.second_run(s.clip, s.backbone, s.images, 3),
 }
-ON_GPU: dict[str, Part] = ON_CPU | {
-    "files": lambda clip, _, paths: encoding.files(clip, paths[:1000], 3, runtimes=False),
-    "lora": lambda clip, _, paths: lora.last_blocks(clip, paths[:256], 2, 3),
+ON_GPU: dict[str, Part] = {name: part for name, part in ON_CPU.items() if name not in ("fresh", "limit")} | {
+    "files": lambda s: encoding.files(s.clip, s.paths[:1000], 3, runtimes=False),
+    "lora": lambda s: lora.last_blocks(s.clip, s.paths[:256], 2, 3),
 }
 
 
-def record(images: Path, parts: Mapping[str, Part], results: Path) -> str:
+def record(images: Path, parts: Mapping[str, Part], results: Path, backbone: Choice = SIGLIP) -> str:
     """Measure some parts, and save each beside the others in the file. Returns the table of all."""
     logs.setup("error")
     use_exact_arithmetic()
-    clip = load("quorate.workers.models", Choice(name="open_clip", params={"repo": BACKBONE}))
     paths = sorted(path for path in images.rglob("*") if path.suffix in (".jpg", ".png"))
+    subject = Subject(backbone, load("quorate.workers.models", backbone), images, paths)
     stored = json.loads(results.read_text(encoding="utf-8")) if results.exists() else {}
     for name, part in parts.items():
-        stored[name] = [row.model_dump(mode="json") for row in part(clip, images, paths)]
+        stored[name] = [row.model_dump(mode="json") for row in part(subject)]
         results.write_text(json.dumps(stored, indent=1) + "\n", encoding="utf-8")
     return summary(results)
 

@@ -1,5 +1,6 @@
 """A second run of the experiment that `quorate init` writes, and a prediction with its result."""
 
+import json
 import os
 import subprocess
 import sys
@@ -20,6 +21,7 @@ from benchmarks.tower.encoding import plain_loop
 from benchmarks.tower.timing import QUORATE, Row, clock_of, in_turn
 from quorate.infra import settings
 from quorate.orchestrator.api.functions import read
+from quorate.schemas.base import Choice
 from quorate.workers.data.features import Features
 from quorate.workers.data.train_test_split import PARTS
 from quorate.workers.models._clip import Clip
@@ -27,11 +29,11 @@ from quorate.workers.models._clip import Clip
 SCRIPT = Path(__file__).with_name("pooled_script.py")
 
 
-def second_run(clip: Clip, images: Path, repetitions: int) -> Iterator[Row]:
+def second_run(clip: Clip, backbone: Choice, images: Path, repetitions: int) -> Iterator[Row]:
     """Both are new processes, whose CPU time counts. The features are encoded first, unless they are cached."""
     cache = settings.read().cache
     with tempfile.TemporaryDirectory() as folder, chdir(folder):
-        _python("-m", "quorate", "init", str(images), "--to", "mine.yaml")
+        Path("mine.yaml").write_text(json.dumps(_proposed(images, backbone)), encoding="utf-8")
         owners = baselines.splits(read("mine.yaml", None, {}), Features(clip, cache), cache)
         arrays: dict[str, Any] = {
             f"{part}_{name}": np.concatenate([owner[part][i] for owner in owners])
@@ -48,13 +50,13 @@ def second_run(clip: Clip, images: Path, repetitions: int) -> Iterator[Row]:
         yield in_turn(f"second run, {count:,} images", ways, repetitions, lambda: sum(os.times()[2:4]))
 
 
-def prediction(clip: Clip, images: Path, photo: Path, repetitions: int) -> Iterator[Row]:
+def prediction(clip: Clip, backbone: Choice, images: Path, photo: Path, repetitions: int) -> Iterator[Row]:
     """Each prediction is of another file, which the cache does not know."""
     with tempfile.TemporaryDirectory() as folder, chdir(folder):
-        result = quorate.run(quorate.init(images, verbose=False), verbose=False)
+        result = quorate.run(_proposed(images, backbone), verbose=False)
         files = [Path(f"{number}.jpg") for number in range(repetitions + 1)]
         for file in files:
-            Image.open(photo).save(file, comment=os.urandom(8).hex())
+            Image.open(photo).convert("RGB").save(file, comment=os.urandom(8).hex())
         texts, unseen = torch.randn(len(result.predict_proba(files[0])[0]), clip.dim), iter(files[1:])
 
         def plain() -> torch.Tensor:
@@ -63,6 +65,10 @@ def prediction(clip: Clip, images: Path, photo: Path, repetitions: int) -> Itera
         plain()
         ways = {QUORATE: lambda: result.predict(next(unseen)), "open_clip": plain}
         yield in_turn("`predict`, one image", ways, repetitions, clock_of(clip.device))
+
+
+def _proposed(images: Path, backbone: Choice) -> dict[str, Any]:
+    return quorate.init(images, verbose=False) | {"model": {"backbone": backbone.model_dump(mode="json")}}
 
 
 def _python(*arguments: str) -> None:

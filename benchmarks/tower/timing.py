@@ -7,10 +7,12 @@ from statistics import median
 import torch
 
 from benchmarks.machine import Where, here
-from quorate.schemas.base import Frozen
+from quorate.schemas.base import Choice, Frozen
 from quorate.workers.device import CPU
 
-BACKBONE = "google/siglip-base-patch16-224"
+SIGLIP = Choice(name="open_clip", params={"repo": "google/siglip-base-patch16-224", "precision": "auto"})
+"""The backbone that `quorate init` writes."""
+
 QUORATE = "Quorate"
 
 Ways = Mapping[str, Callable[[], object]]
@@ -36,7 +38,7 @@ def in_turn(work: str, ways: Ways, repetitions: int, clock: Callable[[], float])
         for name, way in ways.items():
             began = clock()
             way()
-            seconds[name].append(round(clock() - began, 3))
+            seconds[name].append(round(clock() - began, 5))
     return Row(work=work, seconds={name: tuple(each) for name, each in seconds.items()}, where=where)
 
 
@@ -44,7 +46,7 @@ def clock_of(device: torch.device) -> Callable[[], float]:
     """CPU time of this process; for a GPU, wall time after its work has ended."""
 
     def synchronised() -> float:
-        torch.accelerator.synchronize()
+        torch.cuda.synchronize(device)
         return time.perf_counter()
 
     return time.process_time if device == CPU else synchronised

@@ -11,9 +11,12 @@ from click.testing import CliRunner
 from benchmarks import page
 from benchmarks.gpu import Card, Rate, line, measure, section
 from benchmarks.machine import here
+from benchmarks.tower import parts
 from quorate import __version__
+from quorate.workers.training import Recipe
 from scripts import bench_gpu
 from tests.support.simulated_gpu import CUDA, simulated_gpu
+from tests.support.toys import paint
 
 
 def test_it_runs_on_a_processor_as_small_as_can_be(tmp_path: Path) -> None:
@@ -54,6 +57,20 @@ def test_one_call_fills_the_pages(tmp_path: Path, monkeypatch: pytest.MonkeyPatc
     assert CliRunner().invoke(bench_gpu.main, []).exit_code == 0
     for text in (page.PAGE.read_text(encoding="utf-8"), page.details()):
         assert "a new card" in text and "12,345" in text
+
+
+@pytest.mark.slow
+def test_the_rows_of_the_tower_run_on_a_gpu(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    where, photos = here(), paint(tmp_path / "photos", domains=["noisy"], per_class=4) / "noisy"
+    monkeypatch.setattr("benchmarks.tower.timing.here", lambda: where)
+    monkeypatch.setattr("benchmarks.tower.lora.find_spec", lambda _: None)
+    monkeypatch.setattr("benchmarks.tower.lora.RECIPE", Recipe(epochs=1))
+    monkeypatch.delitem(parts.ON_GPU, "second")  # its new processes would not have the simulated GPU
+    words = ["--device", "cpu", "--small", "--photos", str(photos), "--out", str(tmp_path / "found.json")]
+    with simulated_gpu() as gpu:
+        done = CliRunner().invoke(bench_gpu.main, words, catch_exceptions=False)
+    assert list(json.loads((tmp_path / "found.json").read_text())) == ["predict", "texts", "small", "files", "lora"]
+    assert "| 12 files, fp32 |" in done.output and not gpu.refused
 
 
 def test_a_processor_alone_is_not_measured() -> None:

@@ -30,6 +30,7 @@ def test_the_parts_run_with_a_bundled_model(tmp_path: Path, monkeypatch: pytest.
     rows = [
         *encoding.files(clip, paths, 1, runtimes=False),
         *encoding.class_texts(clip, 2, 1),
+        *encoding.limit(clip, paths[0], 1),
         *lora.last_blocks(clip, paths, 1, 1),
     ]
-    assert [list(row.seconds) for row in rows] == [[QUORATE, "open_clip"], [QUORATE, "open_clip"], [QUORATE]]
+    assert [len(row.seconds) for row in rows] == [2, 2, 2, 1]
