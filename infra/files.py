@@ -11,10 +11,11 @@ import secrets
 import shutil
 import stat
 from collections.abc import Callable, Iterator
+from functools import partial
 from pathlib import Path
 from typing import BinaryIO
 
-from quorate.schemas.errors import StoreError
+from quorate.schemas.errors import QuorateError, StoreError
 
 NO_WAIT = sum(getattr(os, name, 0) for name in ("O_NONBLOCK", "O_CLOEXEC", "O_BINARY"))
 """Flags to open a file that may be a pipe: do not wait for it, do not pass it to children, and read it as binary."""
@@ -114,9 +115,13 @@ def lines(path: Path, longest: int) -> Iterator[bytes]:
 
 
 @contextlib.contextmanager
-def store_errors(what: str | Path) -> Iterator[None]:
-    """Turn OSError into StoreError. what: names the store in the message."""
+def os_errors(kind: type[QuorateError], what: str | Path, *, hint: str = "") -> Iterator[None]:
+    """Turn OSError into one of Quorate's errors. what: begins the message, and the system's reason follows."""
     try:
         yield
     except OSError as e:
-        raise StoreError(f"{what}: {e.strerror}") from e
+        raise kind(f"{what}: {e.strerror or e}", hint=hint) from e
+
+
+store_errors = partial(os_errors, StoreError)
+"""Turn OSError into StoreError. Its argument names the store in the message."""

@@ -13,7 +13,6 @@ from typing import IO, Literal, Protocol
 
 from quorate.infra.file_locks import locked
 from quorate.infra.files import NO_WAIT, open_regular, store_errors, write_whole
-from quorate.schemas.errors import StoreError
 
 Answer = Literal["mine", "missing", "taken"]
 """Who has a lease: the caller; nobody, because the store was emptied (acquire it again); or another loop (stop)."""
@@ -94,14 +93,11 @@ class FileState:
 
     def owner(self, run: str) -> tuple[str, float | None] | None:
         """As StateStore. Creates no folder and no file."""
-        try:
-            with open_regular(self.root / f"{run}.lock") as lock:
-                named = None if locked(lock, to_look=True) else lock.read(LONGEST).decode(errors="replace")
-        except FileNotFoundError:
-            return None
-        except OSError as e:
-            raise StoreError(f"{run}.lock: {e.strerror}") from e
-        return None if named is None else (named or "another process", None)
+        name = f"{run}.lock"
+        with store_errors(name), contextlib.suppress(FileNotFoundError), open_regular(self.root / name) as lock:
+            if not locked(lock, to_look=True):
+                return lock.read(LONGEST).decode(errors="replace") or "another process", None
+        return None
 
     def save(self, run: str, owner: str, ttl_s: float, value: str | None = None) -> Answer:
         """As StateStore."""
@@ -113,13 +109,10 @@ class FileState:
 
     def load(self, run: str) -> str | None:
         """As StateStore."""
-        try:
-            with open_regular(self._path(f"{run}.json")) as file:
-                return str(json.loads(file.read(LONGEST))["value"])
-        except (FileNotFoundError, ValueError, KeyError):
-            return None
-        except OSError as e:
-            raise StoreError(f"{run}.json: {e.strerror}") from e
+        path, absent = self._path(f"{run}.json"), (FileNotFoundError, ValueError, KeyError)
+        with store_errors(path.name), contextlib.suppress(*absent), open_regular(path) as file:
+            return str(json.loads(file.read(LONGEST))["value"])
+        return None
 
     def release(self, run: str, owner: str) -> None:
         """As StateStore."""

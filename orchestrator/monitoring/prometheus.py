@@ -19,6 +19,7 @@ from prometheus_client import (
 )
 from prometheus_client.core import CounterMetricFamily
 
+from quorate.infra.files import os_errors
 from quorate.schemas import events
 from quorate.schemas.class_scores import macro
 from quorate.schemas.errors import SettingsError
@@ -302,12 +303,9 @@ def serve(metrics: Metrics, address: tuple[str, int]) -> Iterator[None]:
     """Serve the metrics under /metrics while the block runs. Raises SettingsError if the address cannot be used."""
     host, port = address
     disable_created_metrics()  # type: ignore[no-untyped-call]
-    try:
+    hint = "name a free port of this machine"
+    with os_errors(SettingsError, f"QUORATE_METRICS: cannot listen on {host}:{port}", hint=hint):
         server, thread = start_http_server(port, host, registry=metrics.registry)
-    except OSError as e:
-        raise SettingsError(
-            f"QUORATE_METRICS: cannot listen on {host}:{port}: {e.strerror}", hint="name a free port of this machine"
-        ) from None
     try:
         yield
     finally:

@@ -9,6 +9,7 @@ from typing import Any
 
 import structlog
 
+from quorate.infra.files import os_errors
 from quorate.infra.settings import require_extra
 from quorate.orchestrator.monitoring.scalars import Scalars
 from quorate.schemas.errors import ConfigError
@@ -30,16 +31,12 @@ class ScalarWriter:
         from tensorboard.summary.writer.record_writer import RecordWriter  # noqa: PLC0415
 
         self.scalars, self.committed, self.has_started, self.has_failed = Scalars(), committed, False, False
-        try:
+        with os_errors(ConfigError, f"cannot write to {folder}", hint="name a folder that you can write to"):
             folder.mkdir(parents=True, exist_ok=True)
             file = folder / f"events.out.tfevents.{time.time():.6f}.{os.getpid()}"  # TensorBoard sorts files by name
             # Not EventFileWriter: after Ctrl-C in its queue, a lock stays behind and the run never ends.
             self.writer = RecordWriter(file.open("wb"))
             self._put(time.time(), 0, file_version="brain.Event:2")
-        except OSError as e:
-            raise ConfigError(
-                f"cannot write to {folder}: {e.strerror or e}", hint="name a folder that you can write to"
-            ) from None
 
     def watch(self, event: Event) -> None:
         """Take in the next event. If writing fails, the run goes on without scalars."""

@@ -6,6 +6,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 import structlog
 from pydantic import ValidationError
 
+from quorate.infra.files import os_errors
 from quorate.orchestrator.privacy.key_holder import KeyHolder
 from quorate.schemas.errors import MaskRefused, SettingsError, StoreError
 from quorate.schemas.privacy import MaskRequest
@@ -46,11 +47,8 @@ class KeyHolderServer(ThreadingHTTPServer):
 
     def __init__(self, holder: KeyHolder, host: str, port: int) -> None:
         self.holder = holder
-        try:
+        with os_errors(SettingsError, f"cannot listen on {host}:{port}", hint="choose another --host or --port"):
             super().__init__((host, port), _Handler)
-        except OSError as e:
-            hint = "choose another --host or --port"
-            raise SettingsError(f"cannot listen on {host}:{port}: {e.strerror}", hint=hint) from None
         self.url = f"http://{host}:{self.server_port}"
 
 

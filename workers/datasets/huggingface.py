@@ -7,7 +7,7 @@ from typing import Any, Self
 
 from pydantic import model_validator
 
-from quorate.infra.files import write_whole
+from quorate.infra.files import os_errors, write_whole
 from quorate.schemas.base import Frozen, digest
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.objective import Objective
@@ -188,10 +188,8 @@ def _file(image: dict[str, Any], folder: Path, at: str) -> Path:
         return own
     name = digest(data)
     path = folder / name[:2] / f"{name}{own.suffix.lower() if own.suffix.lower() in SUFFIXES else '.png'}"
-    try:
+    with os_errors(DataError, f"cannot write an image to {folder}"):
         if not path.exists():
             path.parent.mkdir(parents=True, exist_ok=True)
             write_whole(path, data)
-    except OSError as e:
-        raise DataError(f"cannot write an image to {folder}: {e.strerror}") from None
     return path

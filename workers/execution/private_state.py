@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from quorate.infra import blobs
-from quorate.infra.files import open_regular, write_whole
+from quorate.infra.files import open_regular, store_errors, write_whole
 from quorate.schemas.base import digest
 from quorate.schemas.errors import BlobMissing, StoreError
 from quorate.schemas.messages import OWN, BlobRef, ClientSlot, Ref
@@ -73,14 +73,12 @@ class PrivateFiles:
         data = pack(tensors, {"salt": secrets.token_hex(16)})
         sha256 = digest(data)
         path = self._path(run, slot.client, sha256)
-        try:
+        with store_errors("cannot write private state"):
             if self.keep_days is not None and not (self.root / run).exists():
                 _delete_unused_runs(self.root, before=time.time() - self.keep_days * DAY_S)
             path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
             write_whole(path, data)
             _delete_old_versions(path.parent)
-        except OSError as e:
-            raise StoreError(f"cannot write private state: {e.strerror}") from None
         return BlobRef(key=f"{OWN}{sha256}", sha256=sha256, size=len(data))
 
     def find(self, run: str, client: str, sha256: str) -> Tensors:

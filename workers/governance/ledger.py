@@ -6,13 +6,13 @@ readers skip it and the next writer removes it.
 
 import os
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import BinaryIO
 
 from pydantic import ValidationError
 
-from quorate.infra.files import NO_WAIT, open_regular
+from quorate.infra.files import NO_WAIT, open_regular, os_errors
 from quorate.schemas.errors import LedgerError
 from quorate.schemas.site_records import SentRecord
 
@@ -72,28 +72,22 @@ class Ledger:
         return self._charges
 
     def _lines(self, start: int) -> Iterator[bytes]:
-        try:
-            with open_regular(self.path) as file:
-                file.seek(start)
-                yield from (line for line in file if line.endswith(b"\n"))
-        except FileNotFoundError:
-            return
-        except OSError as e:
-            raise LedgerError(f"cannot read the ledger: {e.strerror}", hint=f"it is {self.path}") from None
+        explained = os_errors(LedgerError, "cannot read the ledger", hint=f"it is {self.path}")
+        with explained, suppress(FileNotFoundError), open_regular(self.path) as file:
+            file.seek(start)
+            yield from (line for line in file if line.endswith(b"\n"))
 
     @contextmanager
     def _locked(self) -> Iterator[BinaryIO]:
         import fcntl  # noqa: PLC0415 (Windows has none, and runs no site)
 
-        try:
+        hint = f"nothing leaves the site until the worker can write to {self.path}"
+        with os_errors(LedgerError, "cannot write the ledger", hint=hint):
             if not self.path.exists():
                 _create(self.path)
             with os.fdopen(os.open(self.path, os.O_RDWR | os.O_APPEND | NO_WAIT), "r+b") as file:
                 fcntl.flock(file, fcntl.LOCK_EX)
                 yield file
-        except OSError as e:
-            hint = f"nothing leaves the site until the worker can write to {self.path}"
-            raise LedgerError(f"cannot write the ledger: {e.strerror}", hint=hint) from None
 
 
 def _create(path: Path) -> None:

@@ -4,7 +4,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from quorate.infra.files import write_whole
+from quorate.infra.files import os_errors, write_whole
 from quorate.infra.settings import require_extra
 from quorate.schemas.comparison import Comparison
 from quorate.schemas.errors import ConfigError
@@ -32,8 +32,6 @@ def write_comparison(comparison: Comparison, journals: Mapping[str, Sequence[Eve
 
 
 def _write(text: str, path: Path) -> None:
-    try:
+    with os_errors(ConfigError, f"cannot write {path}"):
         write_whole(path, text.encode(errors="replace"))
         path.chmod(0o644)  # for others to read
-    except OSError as e:
-        raise ConfigError(f"cannot write {path}: {e.strerror}") from None
