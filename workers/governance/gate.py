@@ -4,8 +4,9 @@ A site's worker uploads only through `Gate.upload` and reports only through `Gat
 """
 
 import json
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from datetime import UTC, datetime
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from quorate.infra.safetensors_header import read_header
@@ -75,9 +76,8 @@ class Gate:
             return
         tensors, label = read_header(data)
         epsilon = experiment.privacy.epsilon if experiment.privacy else None
-        record = self._line(what, key, data, content=label, masked=tensors == MASKED_TENSORS, epsilon=epsilon)
-        self._ledger.append(record, check=lambda: self._check_budget(experiment))  # another run may have been faster
-        self.sent.append(record)
+        check = partial(self._check_budget, experiment)  # another run may have been faster
+        self._record(what, key, data, check, content=label, masked=tensors == MASKED_TENSORS, epsilon=epsilon)
 
     def query(self, url: str, data: bytes, images: int) -> None:
         """Record a request that is about to be sent to a black box."""
@@ -110,11 +110,8 @@ class Gate:
             run, epsilon = (self._facts["run"], self._facts["experiment"]), experiment.privacy.epsilon
             refusals.raise_first(refusals.of_budget(self.site.policy, self._ledger.charges(), run, epsilon))
 
-    def _record(self, what: Sent, to: str, data: bytes, *, content: dict[str, Any]) -> None:
-        record = self._line(what, to, data, content=content)
-        self._ledger.append(record)
-        self.sent.append(record)
-
-    def _line(self, what: Sent, to: str, data: bytes, **more: Any) -> SentRecord:
+    def _record(self, what: Sent, to: str, data: bytes, check: Callable[[], None] = lambda: None, **more: Any) -> None:
         sent = {"what": what, "to": to, "bytes": len(data), "sha256": digest(data)}
-        return SentRecord.model_validate({"time": datetime.now(UTC), **self._facts, **sent, **more})
+        record = SentRecord.model_validate({"time": datetime.now(UTC), **self._facts, **sent, **more})
+        self._ledger.append(record, check)
+        self.sent.append(record)
