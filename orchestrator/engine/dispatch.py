@@ -3,6 +3,8 @@
 These are manifests and failures of workers and, in a replay, the decisions made before the restart.
 """
 
+from dataclasses import dataclass, field
+
 from quorate.infra.stream import Entry
 from quorate.orchestrator.engine.admission import Admission
 from quorate.orchestrator.engine.attendance import Attendance
@@ -17,25 +19,20 @@ from quorate.schemas.decisions import Closed, Decision
 from quorate.schemas.messages import Manifest, TaskFailure
 
 
+@dataclass(eq=False)
 class Dispatcher:
     """Dispatches the stream of one run.
 
     undecided: replayed answers that need a decision. If it was made before the restart, it follows later in the stream.
     """
 
-    def __init__(
-        self,
-        state: RunState,
-        admission: Admission,
-        decisions: DecisionLog,
-        registration: Registration,
-        refinement: Refinement,
-        *,
-        attendance: Attendance,
-    ) -> None:
-        self.state, self.admission, self.decisions = state, admission, decisions
-        self.registration, self.refinement, self.attendance = registration, refinement, attendance
-        self.undecided: list[tuple[Manifest | TaskFailure, float]] = []
+    state: RunState
+    admission: Admission
+    decisions: DecisionLog
+    registration: Registration
+    refinement: Refinement
+    attendance: Attendance
+    undecided: list[tuple[Manifest | TaskFailure, float]] = field(default_factory=list)
 
     def dispatch(self, entry: Entry, *, replaying: bool) -> None:
         """Handle one entry. Outside a replay, decisions were applied when they were made."""

@@ -5,7 +5,7 @@ method `ensembles`, and workers may refine their models at the same time. Whatev
 committed: with the refined model, or else with the merged one.
 """
 
-from dataclasses import replace
+from dataclasses import dataclass, field, replace
 
 from quorate.infra.blobs import BlobStore
 from quorate.orchestrator.engine.aggregation import Aggregation
@@ -28,24 +28,19 @@ MODEL = "model"
 """The name of the merged model among the inputs of the task, and of the refined one among its outputs."""
 
 
+@dataclass(eq=False)
 class Refinement:
     """The refinement tasks of one run, at most one per group. instant: tasks run as soon as they are sent.
 
     merged: the models of closed rounds by group, and the version in which each was merged.
     """
 
-    def __init__(
-        self,
-        plan: Plan,
-        blobs: BlobStore,
-        state: RunState,
-        aggregation: Aggregation,
-        *,
-        instant: bool,
-    ) -> None:
-        self.plan, self.blobs, self.state = plan, blobs, state
-        self.aggregation, self.instant = aggregation, instant
-        self.merged: dict[str, tuple[int, State]] = {}
+    plan: Plan
+    blobs: BlobStore
+    state: RunState
+    aggregation: Aggregation
+    instant: bool
+    merged: dict[str, tuple[int, State]] = field(default_factory=dict)
 
     def is_wanted(self, closed: Closed) -> bool:
         """Whether a worker refines the model that this closing makes."""
