@@ -81,12 +81,8 @@ class S3Blobs:
         if if_absent:
             self._put_once(key, path, data)
         else:
-            self._try(
-                key,
-                lambda: self._client.put_object(
-                    bucket_name=self.bucket, object_name=key, data=io.BytesIO(data), length=len(data)
-                ),
-            )
+            write = partial(self._client.put_object, bucket_name=self.bucket, object_name=key, length=len(data))
+            self._try(key, lambda: write(data=io.BytesIO(data)))
         return BlobRef(key=key, sha256=digest(data), size=len(data))
 
     def get(self, ref: BlobRef) -> bytes:

@@ -49,16 +49,16 @@ class Caller:
 
     def __init__(self, settings: Settings, site: str) -> None:
         """Raises SettingsError, StoreError."""
-        self._site, self._keys = site, LiveKeyring(Path(settings.keys)) if settings.keys else None
-        if self._keys is None or site not in self._keys.current().members:
+        keys = LiveKeyring(Path(settings.keys)) if settings.keys else None
+        if keys is None or site not in keys.current().members:
             hint = f"set QUORATE_KEYS, and run `quorate site invite {site} --key-holder`"
             raise SettingsError(f"the key holder {site} has no key", hint=hint)
+        self._site, self._keys = site, keys
         self._bus: Any = connect(settings.bus_url)
         self._state: Any = connect(settings.state_url)
 
     def call(self, path: str, body: bytes) -> Answer:
         """The site's answer. It fails at once if the site is offline."""
-        assert self._keys is not None, "checked by the constructor"
         request = Request(inbox=f"@{secrets.token_hex(16)}", path=path, body=body.decode())
         text, requests = request.model_dump_json(), KEYS + queue(self._site)
         message = f"{self._keys.current().sign_task(self._site, text)}\n{text}"

@@ -9,6 +9,7 @@ from pathlib import Path
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
+from cryptography.hazmat.primitives.asymmetric.types import PrivateKeyTypes
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from quorate.infra.files import read_whole, write_whole
@@ -59,8 +60,7 @@ def own_certificate(certificate: Path, key: Path | None) -> tuple[bytes, str]:
         hint = "name a PEM file without a passphrase with --key"
         raise ConfigError(f"{key or certificate} holds no readable private key", hint=hint) from None
     ca = chain[-1].public_bytes(PEM).decode() if chain[-1].issuer == chain[-1].subject else ""
-    unlocked = private.private_bytes(PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
-    return b"".join(link.public_bytes(PEM) for link in chain) + unlocked, ca
+    return b"".join(link.public_bytes(PEM) for link in chain) + _pem(private), ca
 
 
 def check_certificate(file: Path, host: str, ca: str) -> None:
@@ -117,5 +117,5 @@ def _alternative_name(host: str) -> x509.GeneralName:
         return x509.DNSName(host)
 
 
-def _pem(key: ec.EllipticCurvePrivateKey) -> bytes:
+def _pem(key: PrivateKeyTypes) -> bytes:
     return key.private_bytes(PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())

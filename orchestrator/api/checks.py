@@ -117,7 +117,7 @@ def _check_images(owners: Owners, findings: Findings, status: Status, *, decoded
     findings.skipped += map(path_text, owners.skipped)
     everyone = owners.clients | owners.held_out
     for name, owner in everyone.items():
-        findings.facts.append(f"{name}{_domain(name, owner)}: {_counts(owner, held_out=name in owners.held_out)}")
+        findings.facts.append(f"{name}{_domain(owner)}: {_counts(owner, held_out=name in owners.held_out)}")
     damaged = [] if decoded else list(_damaged([p for o in everyone.values() for p in o.images.paths], status))
     findings.problems += damaged
     if not damaged:
@@ -132,7 +132,7 @@ def _counts(owner: Owner, *, held_out: bool) -> str:
     return f"{counted(len(owner.images), 'image')} {what}: {kind}, {len(parts.test)} test"
 
 
-def _domain(name: str, owner: Owner) -> str:
+def _domain(owner: Owner) -> str:
     """The domain of an owner as its folder is called, if the owner's name had to be spelled differently."""
     domains = owner.domains
     respelled = len(domains) == 1 and re.sub(r"[^a-zA-Z0-9_.-]", "", domains[0]) != domains[0]

@@ -6,7 +6,6 @@ error of their own or drop it (pydantic does both while it writes JSON). So a si
 
 import signal
 import threading
-from types import FrameType
 from typing import Any, Self
 
 from quorate.infra.runtime import CheckedStore
@@ -29,7 +28,7 @@ class Interrupts:
     def __enter__(self) -> Self:
         if threading.current_thread() is threading.main_thread():
             wanted = [number for number in SIGNALS if callable(signal.getsignal(number))]
-            self._previous = {number: signal.signal(number, self._receive) for number in wanted}
+            self._previous = {n: signal.signal(n, lambda *_: self.stop(KeyboardInterrupt())) for n in wanted}
         return self
 
     def __exit__(self, *error: object) -> None:
@@ -47,9 +46,6 @@ class Interrupts:
         """End the block with this error. Raises KeyboardInterrupt, which no handler of ordinary errors stops."""
         self.reason = self.reason or reason
         self.check()
-
-    def _receive(self, number: int, frame: FrameType | None) -> None:
-        self.stop(KeyboardInterrupt())
 
     def guard(self, stream: Stream) -> Stream:
         """A stream that takes no entries after a signal: an interrupted task must not be reported as failed."""

@@ -299,10 +299,8 @@ def _exclusive(folder: Path) -> Iterator[int]:
 @contextmanager
 def _stop_signal() -> Iterator[threading.Event]:
     """An event that SIGINT, SIGTERM and SIGHUP set while the block runs."""
-    stopped, signals = threading.Event(), (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
-    previous = {number: signal.signal(number, lambda *_: stopped.set()) for number in signals}
-    try:
+    stopped = threading.Event()
+    with ExitStack() as undo:
+        for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
+            undo.callback(signal.signal, number, signal.signal(number, lambda *_: stopped.set()))
         yield stopped
-    finally:
-        for number, old in previous.items():
-            signal.signal(number, old)

@@ -34,7 +34,7 @@ def journal(evaluations: Sequence[KeptEvaluation]) -> list[Event]:
         _event("started", first, None, started | {"code_version": last.code_version, "virtual": False}),
         _event("described", first, None, described),
         *(
-            _event("evaluated", kept, r.client, _scores(r))
+            _event("evaluated", kept, r.client, r.metrics | r.model_dump(mode="json", include=COUNTS))
             for kept in evaluations
             for r in kept.results
             if not r.failed
@@ -78,10 +78,6 @@ def print_scores(rows: Sequence[dict[str, Any]], console: Console) -> None:
         title += f" (balanced for {', '.join(dict.fromkeys(row['run'] for row in rows if row['balanced']))})"
     print_lines(console, title, wrap=True)
     console.print(table(head, cells, left=2))
-
-
-def _scores(result: ClientResult) -> dict[str, Any]:
-    return result.metrics | result.model_dump(mode="json", include=COUNTS)
 
 
 def _event(name: str, kept: KeptEvaluation, client: str | None, facts: dict[str, Any]) -> Event:

@@ -152,7 +152,7 @@ def _seconds(axes: Axes, data: PageData) -> None:
     no_quorum = [r.seconds or 0.0 if r.quorum_s is None else 0.0 for r in rounds]
     if any(no_quorum):
         axes.bar(versions, no_quorum, color=PALETTE[4], label="closed without quorum")
-    axes.set(ylabel=_time_unit(data))
+    axes.set(ylabel="virtual seconds" if data.started.get("virtual") else "seconds")
     _finish_bars(axes, versions, lambda value: f"{value:,.1f} s")
 
 
@@ -255,7 +255,3 @@ def _by_rank(axes: Axes, known: Sequence[Client]) -> None:
     axes.plot(places, [c.weight or 0.0 for c in ranked], "o", color=PALETTE[0], ms=3.5, mew=0, label=WEIGHT)
     axes.set(xlabel="clients, in the order of their weight", ylim=(0, None))
     axes.yaxis.set_major_formatter(lambda value, _: share(value))
-
-
-def _time_unit(data: PageData) -> str:
-    return "virtual seconds" if data.started.get("virtual") else "seconds"
