@@ -1,6 +1,7 @@
 """`quorate gateway`: TLS on one public port, in front of the Redis and the S3 of the settings."""
 
 import os
+from collections.abc import Callable
 from pathlib import Path
 
 import click
@@ -9,13 +10,13 @@ from quorate.infra.settings import read
 from quorate.infra.sites.address import HostPort
 from quorate.infra.sites.gateway import Gateway
 from quorate.orchestrator.cli.keys import key_folder
-from quorate.orchestrator.cli.options import together
+from quorate.orchestrator.cli.options import F, together
 from quorate.schemas.errors import ConfigError, SettingsError
 
 PEM = click.Path(dir_okay=False, path_type=Path)
 
 
-gateway_options = together(
+gateway_options: Callable[[F], F] = together(
     click.option("--public", metavar="HOST[:PORT]", help="Let sites connect to this address with TLS (port 443)."),
     click.option("--listen", metavar="IP[:PORT]", help="Listen here, not on the public port of all addresses."),
     click.option("--certificate", type=PEM, help="Your own certificate and its chain, instead of a private CA."),
