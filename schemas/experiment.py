@@ -188,19 +188,11 @@ class Evaluate(Frozen):
         return self.thresholds or self.score != "accuracy"
 
     @model_validator(mode="after")
-    def _check_per_class(self) -> Self:
+    def _check_combination(self) -> Self:
         if self.counts_validation and not self.per_class:
             raise ValueError("`score` and `thresholds` need counts by class, so `per_class` must be true")
-        return self
-
-    @model_validator(mode="after")
-    def _check_personal(self) -> Self:
         if self.personal and not self.final:
             raise ValueError("personal models are made in the last evaluation: set `final: true` or `personal: false`")
-        return self
-
-    @model_validator(mode="after")
-    def _check_patience(self) -> Self:
         if self.patience and not self.every:
             raise ValueError("patience counts evaluations, so `every` must be 1 or more")
         return self

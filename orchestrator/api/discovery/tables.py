@@ -1,7 +1,7 @@
 """Readings in which one table gives the classes, or one for each owner or part of the split."""
 
 import re
-from collections import Counter, defaultdict
+from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any
@@ -122,10 +122,8 @@ def _patterns(table: str, folders: set[str]) -> Iterator[str]:
 
 def _has_classes(level: Level, rows: Sequence[Row]) -> bool:
     """Whether the folders of a level only sort the images by their labels."""
-    labels = defaultdict(set)
-    for name, row in zip(level.names, rows, strict=True):
-        labels[name].add(row.label)
-    return role(level, None) == "owner" and not level.names_owners and all(len(own) == 1 for own in labels.values())
+    pairs = {(name, row.label) for name, row in zip(level.names, rows, strict=True)}
+    return role(level, None) == "owner" and not level.names_owners and len(pairs) == len(level.distinct)
 
 
 def _score(columns: Columns, rows: Sequence[Row], levels: Sequence[Level], *, has_fields: bool) -> float:
