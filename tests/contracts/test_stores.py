@@ -217,7 +217,7 @@ class TestS3Grants:
     def test_an_expired_grant_is_refused(self, s3: BlobStore, key: str) -> None:
         s3.put(key, b"data")
         grant = s3.grant(key, "GET", 1)
-        until = time.monotonic() + 10
+        until = time.monotonic() + 300
         with pytest.raises(GrantRefused):
             while time.monotonic() < until:
                 worker.fetch(grant, limit=10)

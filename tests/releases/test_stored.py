@@ -18,11 +18,11 @@ from safetensors.torch import load_file, save_file
 from quorate.schemas.report import Report
 from quorate.workers.data import image_folders
 from tests.support import embedded
-from tests.support.command_line import Quorate, quorate, server
+from tests.support.command_line import Quorate, quorate
 from tests.support.isolation import share_drawings
 from tests.support.toys import experiment, paint
 
-__all__ = ["quorate", "server"]
+__all__ = ["quorate"]
 
 SAMPLE = Path(__file__).with_name("format1.tar.xz")
 WEIGHTS = Path(__file__).parents[2] / "workers" / "models" / "weights" / "tiny.safetensors"

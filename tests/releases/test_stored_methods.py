@@ -13,11 +13,11 @@ import pytest
 import torch
 from safetensors.torch import load_file
 
-from tests.support.command_line import Quorate, quorate, server
+from tests.support.command_line import Quorate, quorate
 from tests.support.isolation import share_drawings
 from tests.support.toys import paint
 
-__all__ = ["quorate", "server"]
+__all__ = ["quorate"]
 
 METHODS = ("feddf", "fedins", "fedmd", "perada")
 PREDICT = ("pictures", "--json", "--plugin", "tests.toys:ToyBackbone")

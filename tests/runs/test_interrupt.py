@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from quorate.schemas.report import Report
-from tests.support.long_run import WITHIN_S, long, started
+from tests.support.long_run import long, started
 
 LEFT = "quorate: interrupted; continue with: quorate run --resume long"
 
@@ -14,17 +14,16 @@ LEFT = "quorate: interrupted; continue with: quorate run --resume long"
 def test_an_interrupted_run_says_how_to_go_on_and_ends_in_the_same_bytes(tmp_path: Path) -> None:
     asked = str(long(tmp_path))
     first = started(tmp_path / "a", asked)
-    assert first.stderr is not None
     for line in first.stderr:
         if line.startswith("v30 "):
             break
     first.send_signal(signal.SIGINT)
-    said = first.communicate(timeout=WITHIN_S)[1]
+    said = first.communicate()[1]
     assert first.returncode == 130, said
     assert said.splitlines()[-1] == LEFT
     assert "Traceback" not in said and not (tmp_path / "a" / "runs").exists()
     resumed, whole = started(tmp_path / "a", "--resume", "long", "--json"), started(tmp_path / "b", asked, "--json")
-    reports = [Report.model_validate_json(p.communicate(timeout=WITHIN_S)[0]) for p in (resumed, whole)]
+    reports = [Report.model_validate_json(p.communicate()[0]) for p in (resumed, whole)]
     assert [r.status for r in reports] == ["finished", "finished"]
     assert reports[0].adapter_sha256 == reports[1].adapter_sha256
     assert reports[0].ledger == reports[1].ledger
@@ -37,29 +36,27 @@ def test_an_interrupt_that_a_library_makes_light_of_ends_the_run_all_the_same(
 ) -> None:
     deaf = {"name": "tests.support.plugins:Interrupted", "params": {"base": 3, "number": int(number), "so": so}}
     child = started(tmp_path / "a", str(long(tmp_path, method=deaf)), "--set", "rounds.versions=10")
-    said = child.communicate(timeout=WITHIN_S)[1]
+    said = child.communicate()[1]
     assert child.returncode == 130, said
     assert said.splitlines()[-1] == LEFT
     assert "v3 " in said and "v4 " not in said and "Traceback" not in said
-    resumed = started(tmp_path / "a", "--resume", "long", "--json").communicate(timeout=WITHIN_S)
+    resumed = started(tmp_path / "a", "--resume", "long", "--json").communicate()
     assert resumed[1].splitlines()[-1:] == [LEFT], "it is interrupted there again: nothing of the failed task was kept"
 
 
 def test_interrupted_among_seeds_none_begins_after_it_and_the_same_command_goes_on(tmp_path: Path) -> None:
     asked = [str(long(tmp_path)), "--seeds", "0,1"]
     first = started(tmp_path / "a", *asked)
-    assert first.stderr is not None
     for line in first.stderr:
         if line.startswith("v30 "):
             break
     first.send_signal(signal.SIGINT)
-    out, said = first.communicate(timeout=WITHIN_S)
+    out, said = first.communicate()
     assert (first.returncode, out) == (130, ""), said
     assert said.splitlines()[-1] == LEFT + "-s0"
     assert [p.name for p in (tmp_path / "a" / "blobs" / "runs").iterdir()] == ["long-s0"]
     second = started(tmp_path / "a", *asked)
-    assert second.stderr is not None
     version = next(int(line[1:].split()[0]) for line in second.stderr if line.startswith("v"))
     second.send_signal(signal.SIGINT)
-    second.communicate(timeout=WITHIN_S)
+    second.communicate()
     assert version >= 29, "it went on from where it was: the line of v30 comes just before its commit"

@@ -87,18 +87,17 @@ def test_a_killed_command_is_resumed_and_its_history_passes_the_audit(tmp_path: 
     }  # fmt: skip
     (tmp_path / "long.yaml").write_text(yaml.safe_dump(asked))
     first = started(tmp_path / "a", str(tmp_path / "long.yaml"))
-    assert first.stderr is not None
     for line in first.stderr:
         if line.startswith("v12 "):
             break
     first.kill()
-    first.communicate(timeout=WITHIN_S)
+    first.communicate()
     assert first.returncode == -signal.SIGKILL
     resumed, whole_run = (
         started(tmp_path / "a", "--resume", "long", "--json"),
         started(tmp_path / "b", str(tmp_path / "long.yaml"), "--json"),
     )
-    reports = [Report.model_validate_json(p.communicate(timeout=WITHIN_S)[0]) for p in (resumed, whole_run)]
+    reports = [Report.model_validate_json(p.communicate()[0]) for p in (resumed, whole_run)]
     assert reports[0].adapter_sha256 == reports[1].adapter_sha256 and reports[0].ledger == reports[1].ledger
     env = {**os.environ, "PYTHONPATH": str(ROOT), "QUORATE_BLOBS": "file:blobs"}
     audit = [sys.executable, "-m", "quorate.orchestrator.cli.app", "audit", "long"]

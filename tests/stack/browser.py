@@ -9,7 +9,7 @@ from playwright.sync_api import Browser, expect, sync_playwright
 
 from tests.stack.servers import needed
 
-WITHIN_S = 60.0
+WITHIN_S = 120.0
 """Whatever a page has to show it shows within this, on a machine that may be busy."""
 
 

@@ -6,6 +6,7 @@ looks at (`runtime`) does not go through the doors, so no fault hits the one who
 
 import contextlib
 import json
+import math
 import re
 import secrets
 import sys
@@ -20,7 +21,7 @@ import redis
 import urllib3
 import yaml
 
-from quorate.infra.local.child_process import start, wait_for
+from quorate.infra.local.child_process import Child, start, wait_for
 from quorate.infra.local.free_ports import free_port
 from quorate.infra.local.local_servers import S3, Redis, answers, valkey
 from quorate.infra.redis_state import key
@@ -36,26 +37,27 @@ from quorate.schemas.experiment import Experiment
 from quorate.schemas.messages import Manifest, TaskFailure
 from quorate.schemas.run_records import Event
 from tests.stack.orders import Orders
-from tests.stack.processes import DONE_S, Memory, Process, sessions
+from tests.stack.processes import Memory, Process, sessions
 from tests.stack.proxy import RedisDoor
 from tests.stack.s3_door import S3Door
-from tests.stack.servers import asked_to_tell, environment, eventually, needed, settings
-from tests.support import embedded
+from tests.stack.servers import HANGS_S, asked_to_tell, environment, eventually, needed, settings
+from tests.support import embedded, fork_server
 from tests.support.toys import paint
 
 ROOT = Path(__file__).parents[2]
-READY_S = 90.0
-"""A worker imports torch, on a machine that may be busy."""
 SYNC = {"in_flight": 4, "quorum": 4, "floor": 4, "grace_s": 0, "deadline_s": 600, "max_staleness": 0}
 """All clients in every version: what a run ends in does not depend on what befell it. No deadline comes to its aid."""
 
 
 class Field:
-    """The stack. redis, s3: the doors. env: of whatever process belongs to it."""
+    """The stack. redis, s3: the doors. env: of whatever process belongs to it.
 
-    def __init__(self, s3: S3, folder: Path) -> None:
+    start: how its processes start. Benchmarks need the default, which includes the time to load torch.
+    """
+
+    def __init__(self, s3: S3, folder: Path, start: Callable[..., Child] = start) -> None:
         needed(valkey(), "Valkey")
-        self.folder = folder
+        self.folder, self.start = folder, start
         self.storage = replace(s3, url=f"{s3.url}-{secrets.token_hex(4)}")  # no run of another module has been here
         self.memory = Memory(folder / "redis")
         self.redis = RedisDoor(self.memory.connect)
@@ -84,7 +86,7 @@ class Field:
 
     def begin(self, name: str, command: Sequence[str | Path], env: Mapping[str, str]) -> Process:
         """Start a process that belongs here; its number makes its log's name its own."""
-        child = start(f"{name}-{len(self.processes)}", command, self.folder, env=env, cwd=self.folder)
+        child = self.start(f"{name}-{len(self.processes)}", command, self.folder, env=env, cwd=self.folder)
         self.processes.append(Process(child))
         return self.processes[-1]
 
@@ -109,7 +111,7 @@ class Field:
 
     def serves(self, worker: Process) -> None:
         """Wait until a worker takes tasks."""
-        wait_for(lambda: '"event": "ready"' in worker.text, worker.child, READY_S)
+        wait_for(lambda: '"event": "ready"' in worker.text, worker.child, HANGS_S)
 
     def run(self, name: str, env: Mapping[str, str] | None = None, **changes: Any) -> Process:
         """An orchestrator with a new run."""
@@ -147,9 +149,9 @@ class Field:
         url = f"http://127.0.0.1:{port}"
         command = [sys.executable, "-m", "celery", "-A", "quorate.infra.celery_app", "flower", "--address=127.0.0.1"]
         flower = self.begin("flower", [*command, f"--port={port}"], self.env | {"FLOWER_BASIC_AUTH": "ops:pw"})
-        wait_for(lambda: answers(f"{url}/healthcheck"), flower.child, READY_S)
+        wait_for(lambda: answers(f"{url}/healthcheck"), flower.child, HANGS_S)
         asked_to_tell(self.env["QUORATE_BUS"])
-        yield lambda: str(urllib3.request("GET", f"{url}/api/tasks?limit=10000", headers=headers, timeout=10).data)
+        yield lambda: str(urllib3.request("GET", f"{url}/api/tasks?limit=10000", headers=headers, timeout=HANGS_S).data)
         flower.stop()
 
     # --- who is at what
@@ -165,7 +167,7 @@ class Field:
 
     # --- what a run has done
 
-    def reaches(self, name: str, version: int, within_s: float = DONE_S) -> None:
+    def reaches(self, name: str, version: int, within_s: float = HANGS_S) -> None:
         """Wait until a version is committed."""
         store, commit = self.runtime.blobs, keys.version(name, version)
         eventually(lambda: commit in store.keys(keys.versions(name)), f"{name} reaches version {version}", within_s)
@@ -175,14 +177,19 @@ class Field:
         memory = redis.Redis.from_url(self.memory.server.url, decode_responses=True)
         return str(memory.get(key(name, "lease")) or "")
 
-    def passes_on(self, name: str, owner: str, within_s: float = READY_S) -> None:
+    def lease_left_s(self, name: str) -> float:
+        """How long the lease of a run lasts unless it is renewed; 0 if there is none."""
+        left_ms = redis.Redis.from_url(self.memory.server.url).pttl(key(name, "lease"))
+        return math.inf if left_ms == -1 else max(0, left_ms) / 1000
+
+    def passes_on(self, name: str, owner: str, within_s: float = HANGS_S) -> None:
         """Wait until another loop than this one holds the lease."""
         eventually(lambda: self.owner(name) not in ("", owner), f"another takes {name} over", within_s)
 
     def uses(self, process: Process) -> None:
         """Wait until a process has a connection to Redis: it has been loaded."""
         before = self.redis.taken
-        eventually(lambda: self.redis.taken > before or bool(process.child.ended()), "it connects", READY_S)
+        eventually(lambda: self.redis.taken > before or bool(process.child.ended()), "it connects", HANGS_S)
 
     def said(self, name: str) -> list[Manifest | TaskFailure | Decision]:
         """What stands in the stream now: since the last commit."""
@@ -222,7 +229,7 @@ class Field:
 @pytest.fixture(scope="module")
 def stage(s3_server: S3, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Field]:
     """One for the tests of a module, which leave it whole: servers up, doors open."""
-    made = Field(s3_server, tmp_path_factory.mktemp("field"))
+    made = Field(s3_server, tmp_path_factory.mktemp("field"), fork_server.start)
     yield made
     made.close()
 

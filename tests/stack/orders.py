@@ -6,10 +6,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Literal
 
-from tests.stack.servers import eventually
-
-BEGINS_S = 90.0
-"""A worker may have to be made first, on a machine that may be busy."""
+from tests.stack.servers import HANGS_S, eventually
 
 
 @dataclass(frozen=True)
@@ -36,7 +33,7 @@ class Orders:
         found = self.folder.glob(f"{client}.{base}.at.*")
         return {int(path.suffix[1:]): path.stat().st_mtime for path in found}
 
-    def trains(self, client: str, base: int, within_s: float = BEGINS_S, *, besides: Sequence[int] = ()) -> int:
+    def trains(self, client: str, base: int, within_s: float = HANGS_S, *, besides: Sequence[int] = ()) -> int:
         """Wait until a process has begun to train it, besides those; its pid."""
         what = f"somebody trains {client} from version {base}"
         eventually(lambda: bool(set(self.begun(client, base)) - set(besides)), what, within_s)

@@ -18,6 +18,9 @@ from quorate.workers.plugins import load
 from quorate.workers.tensors import Tensors
 from tests.support.toys import ToyBackbone
 
+FORGOTTEN_S = 540.0
+"""A task that is told to wait gives up after this. By then its test has failed."""
+
 
 class Blocking:
     """Says where it is at work (a file with its process id beside `root`), then waits for `root.go`, 60 s at most."""
@@ -35,7 +38,7 @@ class Blocking:
         part = self.root.with_suffix(".part")
         part.write_text(str(os.getpid()))
         part.replace(self.root.with_suffix(".pid"))  # whoever sees it reads all of it
-        until = time.monotonic() + 60
+        until = time.monotonic() + FORGOTTEN_S
         while not self.root.with_suffix(".go").exists() and time.monotonic() < until:
             time.sleep(0.02)
         return read_folder(self.root)
@@ -165,7 +168,7 @@ class SlowBackbone(ToyBackbone):
 
 def obey(orders: Path, name: str) -> None:
     """Say that a process is at it, then die or wait if that is ordered."""
-    until = time.monotonic() + 120
+    until = time.monotonic() + FORGOTTEN_S
     (orders / f"{name}.at.{os.getpid()}").touch()
     if (orders / f"{name}.die").exists():
         os.kill(os.getpid(), signal.SIGKILL)

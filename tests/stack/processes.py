@@ -13,10 +13,7 @@ from urllib.parse import urlsplit
 
 from quorate.infra.local.child_process import Child
 from quorate.infra.local.local_servers import Redis, start_redis
-from tests.stack.servers import eventually
-
-DONE_S = 150.0
-"""A run ends within this, whatever befell it."""
+from tests.stack.servers import HANGS_S, eventually
 
 
 @dataclass(frozen=True)
@@ -50,7 +47,7 @@ class Process:
         finally:
             self.signal(signal.SIGCONT)
 
-    def leaves(self, status: int | None = 0, within_s: float = DONE_S) -> None:
+    def leaves(self, status: int | None = 0, within_s: float = HANGS_S) -> None:
         """It ends by itself, and so. Status None: any."""
         eventually(lambda: bool(self.child.ended()), f"{self.child.name} ends", within_s)
         found = self.child.process.returncode

@@ -16,7 +16,7 @@ from dataclasses import dataclass, field
 from quorate.infra.local.free_ports import free_port
 
 CHUNK = 65_536
-PATIENCE_S = 120.0
+PATIENCE_S = 300.0
 """No hold lasts longer: a test that forgot one fails by its own deadline, not by hanging."""
 
 
@@ -39,7 +39,7 @@ class Hold:
         self.dropped = True
         self.over.set()
 
-    def wait(self, within_s: float = 60.0) -> None:
+    def wait(self, within_s: float = PATIENCE_S) -> None:
         """Until somebody stands there."""
         assert self.arrived.wait(within_s), f"nobody came to the door within {within_s:g} s"
 

@@ -18,6 +18,8 @@ from quorate.infra.sites.gateway import haproxy
 from quorate.schemas.errors import ConfigError
 
 T = TypeVar("T")
+HANGS_S = 300.0
+"""What has not happened by then hangs. This is far beyond what a busy machine needs, and no claim about speed."""
 GUEST = "guest"
 """A user of the S3, with the same secret, who may look into the bucket `elsewhere` and do nothing else."""
 
@@ -83,7 +85,7 @@ def settings(redis: Redis, s3: S3, cache: Path) -> Settings:
     return Settings.model_validate({name.removeprefix("QUORATE_").lower(): value for name, value in pairs})
 
 
-def eventually(fact: Callable[[], bool], what: str, within_s: float = 60.0) -> None:
+def eventually(fact: Callable[[], bool], what: str, within_s: float = HANGS_S) -> None:
     """Wait for a fact; a failure if it does not come true in time."""
     until = time.monotonic() + within_s
     while not fact():
@@ -94,11 +96,6 @@ def eventually(fact: Callable[[], bool], what: str, within_s: float = 60.0) -> N
 def asked_to_tell(bus: str) -> None:
     """Have the workers tell monitors what they do from now on, and not within the five seconds that Flower takes."""
     make_app(bus).control.enable_events(reply=True)
-
-
-def allowed(seconds: float) -> float:
-    """A goal in seconds, longer by as much as this machine has more to do than it can."""
-    return seconds * max(1.0, os.getloadavg()[0] / (os.cpu_count() or 1))
 
 
 def shown_on(server: Redis) -> Iterator[str]:

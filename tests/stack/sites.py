@@ -7,7 +7,8 @@ from pathlib import Path
 
 import yaml
 
-from quorate.infra.local.child_process import Child, start, wait_for
+from quorate.infra.local.child_process import Child, wait_for
+from tests.support.fork_server import start
 from tests.support.toys import paint
 
 ROOT = Path(__file__).parents[2]

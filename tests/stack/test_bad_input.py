@@ -15,7 +15,7 @@ import redis
 
 from quorate.infra.bus import POOL
 from quorate.infra.celery_app import KEYS, TASK, make_app
-from quorate.infra.local.child_process import Child, start, wait_for
+from quorate.infra.local.child_process import Child, wait_for
 from quorate.infra.local.local_servers import S3, Redis, start_redis
 from quorate.infra.redis_state import key
 from quorate.infra.runtime import connect, connect_blobs
@@ -26,6 +26,7 @@ from quorate.schemas.errors import SettingsError
 from quorate.schemas.report import Report
 from tests.stack.servers import GUEST, environment, settings
 from tests.support.embedded import ignore, run
+from tests.support.fork_server import start
 from tests.support.messages import FAILURE, MANIFEST
 from tests.support.messages import TASK as A_TASK
 from tests.support.mutations import mutants, noise

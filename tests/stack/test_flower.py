@@ -21,7 +21,7 @@ from playwright.sync_api import Browser, HttpCredentials, Page, ViewportSize, ex
 from quorate.infra.local import local_servers
 from quorate.infra.runtime import connect_blobs
 from quorate.infra.settings import Settings
-from tests.stack.servers import asked_to_tell, needed
+from tests.stack.servers import HANGS_S, asked_to_tell, needed
 
 ROOT = Path(__file__).parents[2]
 SCREENSHOT = ROOT / "docs" / "images" / "flower.png"
@@ -72,13 +72,13 @@ def stack(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Stack]:
         yield stack
     finally:
         up.terminate()
-        assert up.wait(60) == 0, said.read_text()
+        assert up.wait(HANGS_S) == 0, said.read_text()
 
 
 def welcomed(up: subprocess.Popen[bytes], said: Path) -> tuple[str, str]:
     """Where Flower is and its password, once `up` says that everything is ready."""
     line = re.compile(r"Celery Flower\s+(http://\S+)\s+user ops, password (\S+)")
-    deadline = time.monotonic() + 150
+    deadline = time.monotonic() + HANGS_S
     while not (found := line.search(said.read_text())):
         assert up.poll() is None and time.monotonic() < deadline, said.read_text()
         time.sleep(0.1)
@@ -94,7 +94,7 @@ def run_demo(folder: Path, stack: Stack) -> None:
         run = subprocess.Popen(command, cwd=folder, env=os.environ | stack.env, stdout=out, stderr=subprocess.STDOUT)
     try:
         kill_first(stack)
-        assert run.wait(240) == 0, (folder / "run").read_text()
+        assert run.wait(HANGS_S) == 0, (folder / "run").read_text()
         subprocess.run([QUORATE, "audit", "demo"], cwd=folder, env=os.environ | stack.env, check=True)
     finally:
         run.kill()
@@ -104,7 +104,7 @@ def run_demo(folder: Path, stack: Stack) -> None:
 def kill_first(stack: Stack) -> None:
     """Wait until Flower shows a task at work, and kill its process (not the worker, which makes another)."""
     login = urllib3.make_headers(basic_auth=f"ops:{stack.password}")
-    deadline = time.monotonic() + 120
+    deadline = time.monotonic() + HANGS_S
     while not (begun := urllib3.request("GET", f"{stack.url}/api/tasks?state=STARTED", headers=login).json()):
         assert time.monotonic() < deadline
         time.sleep(0.05)
@@ -130,7 +130,7 @@ def page(browser: Browser, stack: Stack) -> Iterator[Page]:
 
 @pytest.mark.parametrize("path", ["/", "/tasks", "/workers", "/broker", "/api/tasks", "/api/workers"])
 def test_nothing_is_shown_without_the_password(stack: Stack, path: str) -> None:
-    assert urllib3.request("GET", stack.url + path, timeout=10).status == 401
+    assert urllib3.request("GET", stack.url + path, timeout=HANGS_S).status == 401
 
 
 def test_every_worker_is_seen_online(page: Page) -> None:

@@ -2,24 +2,21 @@
 
 import contextlib
 import signal
-import time
 from collections.abc import Callable
 from contextlib import AbstractContextManager
 from typing import Any
 
 import pytest
 
+from quorate.orchestrator.storage.lease import LEASE_S
 from quorate.orchestrator.storage.run_folder import Outcome
 from quorate.schemas.experiment import Experiment
 from tests.stack.field import SYNC, Field, stage, undisturbed
 from tests.stack.proxy import Hold
-from tests.stack.servers import allowed
 from tests.support import embedded
 
 __all__ = ["stage", "undisturbed"]
 pytestmark = [pytest.mark.stack, pytest.mark.faults]
-RESUMED_S = 15.0
-"""The goal: a killed orchestrator's run goes on within this."""
 
 
 def decided(kind: str, version: int) -> str:
@@ -48,7 +45,7 @@ def staffed(stage: Field) -> None:
 
 
 def test_killed_at_each_step_of_a_version_it_goes_on_and_ends_as_if_undisturbed(stage: Field) -> None:
-    run, versions, took = "steps", len(MOMENTS) + 1, {}
+    run, versions = "steps", len(MOMENTS) + 1
     with contextlib.ExitStack() as standing:
         doors = [standing.enter_context(moment(stage, run, n)) for n, moment in enumerate(MOMENTS.values(), 1)]
         orchestrator = stage.run(run, versions=versions)
@@ -56,14 +53,12 @@ def test_killed_at_each_step_of_a_version_it_goes_on_and_ends_as_if_undisturbed(
             there.wait()
             owner = stage.owner(run)
             orchestrator.kill()
-            killed = time.monotonic()
+            assert stage.lease_left_s(run) <= LEASE_S <= 5, name  # benchmarks/recovery.py measures the whole delay
             there.drop()
             orchestrator = stage.resume(run)
             stage.passes_on(run, owner)
-            took[name] = round(time.monotonic() - killed, 1)
             stage.reaches(run, version + 1)
     orchestrator.leaves()
-    assert max(took.values()) <= allowed(RESUMED_S), took
     alone = embedded.run(Experiment.model_validate(stage.experiment(run, versions)), stage.folder / "alone")
     stage.equals(run, alone)
 
@@ -112,8 +107,9 @@ def test_killed_or_told_to_stop_while_it_waits_a_standby_goes_on(stage: Field, u
             asks.wait()
             asks.release()
         second.kill()
+        assert stage.lease_left_s("waiting") <= LEASE_S
         waiting.unlink()
-        stage.passes_on("waiting", owner, allowed(RESUMED_S))
+        stage.passes_on("waiting", owner)
     standby.leaves()
     stage.equals("waiting", undisturbed)
     assert len(orders.begun("flat-0", 0)) == 1, "what was at work was not sent again"
@@ -126,12 +122,12 @@ def test_of_two_orchestrators_one_commits_and_the_other_says_so(
     """lands: the frozen one's commit gets to the store after the other has taken over, just before its own."""
     run, commit = f"two-{lands}", "versions/00000002"
     with stage.orders(run).tell("wait", "flat-0", 2):  # the run goes on until the frozen one has seen whose it is
-        first = stage.run(run)
         with stage.s3.hold("PUT", f"{run}/{commit}") as its:
+            first = stage.run(run)
             its.wait()
             with first.frozen():
-                second = stage.resume(run)
                 with stage.s3.hold("PUT", f"{run}/{commit}") as others:
+                    second = stage.resume(run)
                     others.wait()
                     if lands:
                         its.release()

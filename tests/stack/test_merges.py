@@ -69,9 +69,10 @@ def test_an_orchestrator_killed_while_a_worker_merges_goes_on(stage: Field, undi
     with orders.tell("wait", "merge", 1) as waiting:
         orchestrator = stage.run("resumed", **asked(stage, "resumed"))
         orders.trains("merge", 1)
+        owner = stage.owner("resumed")
         orchestrator.kill()
         again = stage.resume("resumed")
-        stage.passes_on("resumed", stage.owner("resumed"))
+        stage.passes_on("resumed", owner)
         waiting.unlink()
     again.leaves()
     ends_alike(stage, "resumed", undisturbed)

@@ -25,7 +25,7 @@ from quorate.orchestrator.reports.run_catalog import RunCatalog
 from quorate.orchestrator.storage.commits import Commits
 from quorate.orchestrator.storage.lease import LEASE_S
 from quorate.schemas.timeline import RunTimeline
-from tests.stack.servers import environment, eventually, needed, settings
+from tests.stack.servers import HANGS_S, environment, eventually, needed, settings
 from tests.support import dashboard
 from tests.support.run_audit import whole
 from tests.support.toys import paint
@@ -128,7 +128,7 @@ def _wait_for_data(url: str, loop: Child) -> None:
 
 def ask(url: str, query: str) -> list[Any]:
     """What Prometheus answers to an instant query. Raises HTTPError if it does not understand it."""
-    with urllib.request.urlopen(f"{url}/api/v1/query?{urllib.parse.urlencode({'query': query})}", timeout=10) as answer:
+    with urllib.request.urlopen(f"{url}/api/v1/query?{urllib.parse.urlencode({'query': query})}") as answer:
         found = json.load(answer)
     assert found["status"] == "success" and not found.get("warnings"), found
     result: list[Any] = found["data"]["result"]
@@ -143,8 +143,8 @@ def test_prometheus_answers_every_query_of_the_dashboard_with_data(
         if dashboard.metrics(query) & MAY_BE_EMPTY:
             ask(prometheus, filled)
         else:  # a rate needs two scrapes, and a target may be too busy to answer one
-            eventually(partial(_is_answered, prometheus, filled), f"an answer to {filled}", within_s=30)
-    with urllib.request.urlopen(f"{prometheus}/api/v1/label/run/values", timeout=10) as answer:
+            eventually(partial(_is_answered, prometheus, filled), f"an answer to {filled}")
+    with urllib.request.urlopen(f"{prometheus}/api/v1/label/run/values", timeout=HANGS_S) as answer:
         assert json.load(answer)["data"] == ["watched"]
     _report_shows_the_run(redis_server, s3_server, tmp_path)
     # Loop, worker and Flower ran as the restricted user, and Redis has refused them nothing.
@@ -158,7 +158,7 @@ def _is_answered(url: str, query: str) -> bool:
 def _report_shows_the_run(redis_server: Redis, s3_server: S3, tmp_path: Path) -> None:
     """Of the same run while it goes on: whose it is, its rounds, and the one that is open, from the stream."""
     archive = RunCatalog(settings(redis_server, s3_server, tmp_path / "cache"))
-    told, until = archive.timeline("watched"), time.monotonic() + 30
+    told, until = archive.timeline("watched"), time.monotonic() + HANGS_S
     while not (told.open and told.open.asked and _refused(told)) and time.monotonic() < until:
         told = archive.timeline("watched")  # a round has just been opened, now and then
     rounds = [told.open] if told.open else []
@@ -180,5 +180,5 @@ def _refused(told: RunTimeline) -> set[str]:
 def test_the_configuration_of_the_profile_is_understood() -> None:
     program = needed(shutil.which("promtool"), "Prometheus")
     command = [program, "check", "config", str(ROOT / "infra/deploy/prometheus.yml")]
-    done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=60)
+    done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=HANGS_S)
     assert done.returncode == 0, done.stderr

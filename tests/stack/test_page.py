@@ -5,7 +5,6 @@ Leaves docs/images/report.png when QUORATE_SCREENSHOTS is set (`make screenshots
 
 import os
 import re
-import subprocess
 import sys
 from collections.abc import Iterator
 from dataclasses import dataclass, field
@@ -15,6 +14,7 @@ import pytest
 from playwright.sync_api import Browser, FloatRect, Page, ViewportSize, expect
 
 from quorate.orchestrator.reports.html import page as pages
+from tests.support import fork_server
 from tests.support.page_data import EVENTS, HOSTILE, SECTIONS, renamed, told
 
 ROOT = Path(__file__).parents[2]
@@ -48,7 +48,7 @@ def written(folder: Path, name: str) -> Path:
     env |= {"PYTHONPATH": str(ROOT), "QUORATE_CACHE": str(folder / "cache")}
     run = ["run", str(ROOT / "experiments" / f"{name}.yaml"), *FEW]
     for words in (run, ["audit", name], ["report", name, "--html"]):
-        ran = subprocess.run([*QUORATE, *words], cwd=folder, env=env, capture_output=True, text=True, check=False)
+        ran = fork_server.run([*QUORATE, *words], cwd=folder, env=env)
         assert ran.returncode == 0, ran.stderr
     return folder / f"{name}.html"
 

@@ -12,11 +12,12 @@ import pytest
 import yaml
 from safetensors.numpy import load
 
-from quorate.infra.local.child_process import start, wait_for
+from quorate.infra.local.child_process import wait_for
 from quorate.infra.local.local_servers import S3, Redis, s3_program, valkey
 from quorate.infra.runtime import connect
 from quorate.orchestrator.storage.commits import Commits
 from tests.stack.servers import environment, needed, settings
+from tests.support.fork_server import start
 from tests.support.stack_commands import CLI, ROOT, WITHIN_S, quorate, up
 from tests.support.toys import paint
 
@@ -36,9 +37,10 @@ def synchronous(tmp_path: Path) -> Path:
 def test_one_process_one_worker_and_three_workers_end_in_the_same_bytes(synchronous: Path, tmp_path: Path) -> None:
     needed(valkey(), "Valkey")
     needed(s3_program(), "MinIO")
-    alone = {"env": {"QUORATE_CACHE": str(tmp_path / "other cache")}, "cwd": tmp_path}
+    alone = {"QUORATE_CACHE": str(tmp_path / "other cache")}
     several = ("--name", "several", "--set", "rounds.clients_per_task=5")
-    embedded, shared = quorate(str(synchronous), **alone), quorate(str(synchronous), *several, **alone)  # type: ignore[arg-type]
+    embedded = quorate(str(synchronous), env=alone | {"OMP_NUM_THREADS": "2"}, cwd=tmp_path)  # a Python of its own
+    shared = quorate(str(synchronous), *several, env=alone, cwd=tmp_path)
     found = {}
     for workers in (1, 3):
         with up(tmp_path / f"up-{workers}", workers) as env:

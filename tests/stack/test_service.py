@@ -1,19 +1,18 @@
 """A submitted run outlives the outage of a site and a killed service, on real processes."""
 
-import subprocess
 import sys
 from pathlib import Path
 
 import pytest
 import yaml
 
-from quorate.infra.local.child_process import Child, start, wait_for
+from quorate.infra.local.child_process import Child, wait_for
 from quorate.infra.local.local_servers import S3, Redis
 from quorate.infra.runtime import connect
 from quorate.orchestrator.service.spool import FOLDER, Spool
 from quorate.orchestrator.storage.commits import Commits
 from tests.stack.servers import environment, settings
-from tests.support.fork_server import ROOT, clean_environment
+from tests.support.fork_server import ROOT, clean_environment, run, start
 from tests.support.hospitals import BACKBONE, painted
 from tests.support.run_audit import whole
 
@@ -44,11 +43,9 @@ def test_a_submitted_run_waits_for_its_sites_and_its_service(
         return begin(name, "ready", "worker", "--site", name, "--data", f"{name}.yaml")
 
     def without_settings(*arguments: str) -> str:
-        done = subprocess.run(
-            [*CLI, *arguments], cwd=tmp_path, env=clean_environment(), capture_output=True, check=False
-        )
-        assert done.returncode == 0, done.stderr.decode()
-        return (done.stdout + done.stderr).decode()
+        done = run([*CLI, *arguments], cwd=tmp_path, env=clean_environment())
+        assert done.returncode == 0, done.stderr
+        return done.stdout + done.stderr
 
     def is_paused() -> bool:
         progress = job.progress()

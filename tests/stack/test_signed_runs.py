@@ -2,7 +2,6 @@
 
 import json
 import os
-import subprocess
 from collections.abc import Iterator
 from contextlib import ExitStack
 from pathlib import Path
@@ -23,9 +22,10 @@ from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.storage.commits import Commits
 from quorate.schemas.messages import ClientResult, Manifest, TaskFailure, to_loop
 from quorate.schemas.run_records import Event
-from tests.stack.servers import eventually
+from tests.stack.servers import HANGS_S, eventually
 from tests.stack.sites import CLI, ROOT, exported, start_site, wait_until_ready
 from tests.support.embedded import ignore
+from tests.support.fork_server import run
 from tests.support.messages import DESCRIBE_TASK
 from tests.support.run_audit import whole
 from tests.support.toys import experiment
@@ -50,7 +50,7 @@ class Stack:
 
     def type(self, *words: str) -> str:
         env = os.environ | exported(self.up / "env")
-        done = subprocess.run([*CLI, *words], cwd=self.folder, env=env, capture_output=True, text=True, check=False)
+        done = run([*CLI, *words], cwd=self.folder, env=env)
         assert done.returncode == 0, done.stderr
         return done.stdout
 
@@ -99,7 +99,7 @@ def private_plan() -> Plan:
 
 def test_a_site_does_not_run_an_unsigned_task(stack: Stack, workers: dict[str, Child]) -> None:
     connect(stack.settings.model_copy(update={"keys": ""})).bus.send(DESCRIBE_TASK, "clinic")
-    wait_for(lambda: "without a valid signature" in workers["clinic"].log.read_text(), workers["clinic"])
+    wait_for(lambda: "without a valid signature" in workers["clinic"].log.read_text(), workers["clinic"], HANGS_S)
 
 
 def test_a_site_answers_for_no_task_of_another(stack: Stack, workers: dict[str, Child]) -> None:
@@ -135,7 +135,7 @@ def test_a_run_outlasts_new_keys_and_a_crash_right_after_them(stack: Stack, work
     for site in SITES:
         workers[site].terminate()
     for site in SITES:
-        assert workers[site].process.wait(60) == 0 and '"level": "error"' not in workers[site].log.read_text()
+        assert workers[site].process.wait(HANGS_S) == 0 and '"level": "error"' not in workers[site].log.read_text()
         workers[site] = stack.start(site)
     for site in SITES:
         wait_until_ready(workers[site])

@@ -15,7 +15,7 @@ import pytest
 import torch
 from torch import nn
 
-from quorate.infra.local.child_process import Child, start, wait_for
+from quorate.infra.local.child_process import Child, wait_for
 from quorate.infra.local.local_servers import S3, Redis
 from quorate.infra.runtime import connect
 from quorate.orchestrator import run as runs
@@ -24,8 +24,9 @@ from quorate.orchestrator.storage.run_folder import Outcome
 from quorate.workers.methods.fedclip import FedClip
 from quorate.workers.setting import Setting
 from tests.stack.proxy import CHUNK, Door
-from tests.stack.servers import environment, settings
+from tests.stack.servers import environment, eventually, settings
 from tests.support.embedded import ignore
+from tests.support.fork_server import start
 from tests.support.toys import experiment, paint
 
 pytestmark = pytest.mark.stack
@@ -132,12 +133,13 @@ def test_a_run_takes_as_long_as_its_models_need(behind: Behind, tmp_path: Path) 
 
 
 def test_a_deadline_that_no_model_can_keep_ends_the_run_at_once_and_is_named(behind: Behind, tmp_path: Path) -> None:
-    began = time.monotonic()
     report = behind.ends(tmp_path / "images", 1.0).report
     assert report.status == "failed"
     assert "init failed at the pool (3 attempts): transferring 20 MB takes about" in report.reason
     assert "but the deadline is 1 s (raise rounds.deadline_s to at least " in report.reason
-    assert time.monotonic() - began < 60
+    eventually(
+        lambda: behind.slow.log.read_text().count("ConnectionTooSlow") == 3, "the worker gave each one up itself"
+    )
 
 
 def test_beside_a_worker_with_a_better_line_it_costs_no_client(behind: Behind, tmp_path: Path) -> None:

@@ -11,7 +11,7 @@ from urllib.parse import urlsplit
 import pytest
 
 from quorate.infra import presigned
-from quorate.infra.local.child_process import Child, start, wait_for
+from quorate.infra.local.child_process import Child, wait_for
 from quorate.infra.local.local_servers import S3, Redis
 from quorate.infra.runtime import connect, connect_blobs
 from quorate.infra.settings import Settings
@@ -24,6 +24,7 @@ from quorate.workers import celery_worker
 from tests.stack.servers import environment, settings
 from tests.stack.tls import TlsDoor, certificate
 from tests.support.embedded import ignore, run
+from tests.support.fork_server import start
 from tests.support.run_audit import whole
 from tests.support.toys import experiment, paint
 

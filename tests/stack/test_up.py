@@ -16,6 +16,7 @@ from quorate.infra.local.free_ports import free_port, free_ports
 from quorate.infra.local.local_flower import Flower
 from quorate.infra.local.local_servers import Redis
 from quorate.infra.site_access import site_access
+from tests.stack.servers import HANGS_S
 from tests.support.up_process import UP, WITHIN_S, eventually, said, up
 
 pytestmark = pytest.mark.stack
@@ -30,18 +31,18 @@ def test_what_it_prints_works_and_ctrl_c_leaves_nothing(tmp_path: Path, monkeypa
         assert env["QUORATE_S3_SECRET_KEY"] not in said(tmp_path)
         url, password = re.search(r"(http://127\.0\.0\.1:\d+)\s+user ops, password (\S+)", said(tmp_path)).groups()  # type: ignore[union-attr]
         auth = urllib3.make_headers(basic_auth=f"ops:{password}")
-        assert urllib3.request("GET", f"{url}/", timeout=10).status == 401
-        assert urllib3.request("GET", f"{url}/", headers=auth, timeout=10).status == 200
-        assert urllib3.request("POST", f"{url}/api/worker/shutdown/x", headers=auth, timeout=10).status == 403
+        assert urllib3.request("GET", f"{url}/", timeout=HANGS_S).status == 401
+        assert urllib3.request("GET", f"{url}/", headers=auth, timeout=HANGS_S).status == 200
+        assert urllib3.request("POST", f"{url}/api/worker/shutdown/x", headers=auth, timeout=HANGS_S).status == 403
         eventually(lambda: waiting(tmp_path) == "0 waiting, 1 worker", "the worker answers within a second")
         pids = read_pids(tmp_path)
         assert sorted(pids.values()) == ["flower", "key-holder", "s3", "service", "valkey", "worker-1"]
         for pid in pids:
             assert not set(secrets_of(env)) & set(Path(f"/proc/{pid}/cmdline").read_text().split("\0"))
-        second = subprocess.run(UP, cwd=tmp_path, capture_output=True, text=True, timeout=60, check=False)
+        second = subprocess.run(UP, cwd=tmp_path, capture_output=True, text=True, timeout=HANGS_S, check=False)
         assert second.returncode == 2 and "in use already" in second.stderr
         process.send_signal(signal.SIGINT)
-        assert process.wait(60) == 0, said(tmp_path)
+        assert process.wait(HANGS_S) == 0, said(tmp_path)
     assert [pid for pid in pids if Path(f"/proc/{pid}").exists()] == []
     assert not (tmp_path / ".quorate/up/env").exists()
     assert not socket_of(env).exists()
@@ -57,7 +58,7 @@ def test_a_part_that_dies_is_named_the_rest_stops_and_the_next_start_has_the_sam
         pids = read_pids(tmp_path)
         (victim,) = [pid for pid, name in pids.items() if name == "worker-1"]
         os.kill(victim, signal.SIGKILL)
-        assert process.wait(60) == 1
+        assert process.wait(HANGS_S) == 1
     assert "worker-1 ended with SIGKILL" in said(tmp_path)
     kept = site_access(folder)
     assert kept.s3_secret in env and f":{kept.key_holder_port}" in env and "=earlier" in env
@@ -72,7 +73,7 @@ def test_two_flowers_that_want_one_port_each_give_their_own_address(redis_server
         for flower in flowers:
             flower.wait(WITHIN_S)
             auth = urllib3.make_headers(basic_auth=f"ops:{flower.password}")
-            assert urllib3.request("GET", f"{flower.url}/", headers=auth, timeout=10).status == 200
+            assert urllib3.request("GET", f"{flower.url}/", headers=auth, timeout=HANGS_S).status == 200
         assert [flower.url for flower in flowers].count(f"http://127.0.0.1:{port}") == 1
     finally:
         for flower in flowers:
@@ -84,7 +85,9 @@ def waiting(folder: Path) -> str:
     imports = "from quorate.infra import runtime, settings"
     ask = f"{imports}; print(runtime.connect(settings.read()).bus.waiting(None))"
     command = f". .quorate/up/env && {sys.executable} -c {shlex.quote(ask)}"
-    done = subprocess.run(["sh", "-c", command], cwd=folder, capture_output=True, text=True, timeout=60, check=True)
+    done = subprocess.run(
+        ["sh", "-c", command], cwd=folder, capture_output=True, text=True, timeout=HANGS_S, check=True
+    )
     return done.stdout.strip()
 
 

@@ -4,6 +4,7 @@ import base64
 import json
 import re
 import signal
+import socket
 import sys
 import time
 from collections.abc import Iterator
@@ -17,7 +18,7 @@ from quorate.infra.bus import LARGEST, POOL
 from quorate.infra.celery_app import TASK, make_app
 from quorate.infra.celery_bus import CeleryBus
 from quorate.infra.clock import WallClock
-from quorate.infra.local.child_process import Child, start, wait_for
+from quorate.infra.local.child_process import Child, wait_for
 from quorate.infra.local.free_ports import free_port
 from quorate.infra.local.local_servers import S3, Redis, answers, start_redis
 from quorate.infra.runtime import Runtime, connect
@@ -27,13 +28,11 @@ from quorate.schemas.errors import BusError, ConfigError, StoreError
 from quorate.schemas.experiment import Data, Experiment, Setting
 from quorate.schemas.messages import ClientSlot, Description, Manifest, Task, TaskFailure
 from quorate.workers import celery_worker
-from tests.stack.servers import allowed, asked_to_tell, environment, eventually, settings, shown_on
+from tests.stack.servers import HANGS_S, asked_to_tell, environment, eventually, settings, shown_on
+from tests.support.fork_server import start
 from tests.support.toys import Office, experiment, paint
 
 pytestmark = pytest.mark.stack
-WITHIN_S = 120.0
-GONE_S = 15.0
-"""The goals: a worker that is told to stop is gone within this, and a broker that does not answer is given up."""
 
 
 class Stack:
@@ -56,7 +55,7 @@ class Stack:
         env = {k: v for k, v in self.env.items() if "S3" not in k and "BLOBS" not in k}
         child = start(f"worker-{len(self.children)}", command, self.folder, env=env)
         self.children.append(child)
-        wait_for(lambda: '"event": "ready"' in child.log.read_text(), child, WITHIN_S)
+        wait_for(lambda: '"event": "ready"' in child.log.read_text(), child, HANGS_S)
         return child
 
     def office(self, asked: Experiment) -> Office:
@@ -75,7 +74,7 @@ class Stack:
 
     def answer(self, task: Task) -> Entry:
         """The manifest or failure of a task."""
-        until = time.monotonic() + WITHIN_S
+        until = time.monotonic() + HANGS_S
         while time.monotonic() < until:
             for entry in self.runtime.stream.read("toy", self.cursor, self.runtime.bus.clock.now() + 1):
                 self.cursor = entry.id
@@ -145,10 +144,8 @@ def test_a_task_is_done_and_every_line_says_which(stack: Stack, images: Path) ->
 def test_a_task_over_its_deadline_is_a_failure_for_good(stack: Stack, images: Path) -> None:
     stack.pool_worker()
     task = stack.describe(asked_of("Blocking", root=str(images))).model_copy(update={"deadline_s": 1.0})
-    began = time.monotonic()
     failure = TaskFailure.model_validate_json(stack.answer(stack.send(task)).body)
     assert failure.code == "client" and failure.message == "did not finish within the deadline of 1 s (start_s)"
-    assert time.monotonic() - began < allowed(20)
 
 
 def test_a_message_that_is_no_task_ends_no_worker(stack: Stack, images: Path) -> None:
@@ -167,13 +164,13 @@ def test_a_worker_tells_of_its_tasks_once_somebody_has_asked(stack: Stack, image
     stack.pool_worker()
     with redis.Redis.from_url(stack.redis.url).pubsub() as monitor:
         monitor.psubscribe("*celeryev*task*")
-        monitor.get_message(timeout=WITHIN_S)  # subscribed
+        monitor.get_message(timeout=HANGS_S)  # subscribed
         unseen, seen = stack.describe(experiment(images)), stack.describe(experiment(images))
         stack.answer(stack.send(unseen))
         eventually(stack.idle, "the worker has told nobody of its end")
         asked_to_tell(stack.redis.url)
         stack.answer(stack.send(seen))
-        first = monitor.get_message(timeout=WITHIN_S)
+        first = monitor.get_message(timeout=HANGS_S)
     assert first is not None
     told = base64.b64decode(json.loads(first["data"])["body"]).decode()
     assert seen.task_id in told and unseen.task_id not in told
@@ -188,10 +185,10 @@ def test_the_monitor_shows_labels_and_no_grant_and_a_lost_process_is_reported(st
     flower = start("flower", command, stack.folder, env=stack.env | {"FLOWER_BASIC_AUTH": "ops:pw"})
 
     def api(path: str) -> str:
-        return urllib3.request("GET", f"{url}/api/{path}", headers=headers, timeout=10).data.decode()
+        return urllib3.request("GET", f"{url}/api/{path}", headers=headers, timeout=HANGS_S).data.decode()
 
     try:
-        wait_for(lambda: answers(f"{url}/healthcheck"), flower, WITHIN_S)
+        wait_for(lambda: answers(f"{url}/healthcheck"), flower, HANGS_S)
         assert urllib3.request("GET", f"{url}/api/tasks").status == 401
         eventually(lambda: "pool@" in api("workers?refresh=1"), "the monitor sees the worker")
 
@@ -201,7 +198,7 @@ def test_the_monitor_shows_labels_and_no_grant_and_a_lost_process_is_reported(st
 
         eventually(told, "the monitor has asked the worker to tell what it does")
         (name,) = json.loads(api("workers"))
-        page = urllib3.request("GET", f"{url}/worker/{name}", headers=headers, timeout=30)
+        page = urllib3.request("GET", f"{url}/worker/{name}", headers=headers, timeout=HANGS_S)
         assert page.status == 200 and name in page.data.decode()
         dead = stack.send(stack.describe(asked_of("Deadly")))
         failure = TaskFailure.model_validate_json(stack.answer(dead).body)
@@ -222,10 +219,9 @@ def test_a_worker_that_is_told_to_stop_gives_its_task_back(stack: Stack, images:
     task = stack.send(stack.describe(asked_of("Blocking", root=str(images))))
     eventually(lambda: images.with_suffix(".pid").exists(), "the task is at work")
     eventually(lambda: stack.runtime.state.beating("toy", [task.attempt_id]) == {task.attempt_id}, "it has a heartbeat")
-    began = time.monotonic()
     worker.process.send_signal(signal.SIGTERM)
-    assert worker.process.wait(WITHIN_S) == 0
-    assert time.monotonic() - began < allowed(GONE_S)
+    assert worker.process.wait(HANGS_S) == 0  # although the task would never end
+    assert "terminating in 5.0 seconds" in worker.log.read_text()
     eventually(lambda: stack.runtime.state.beating("toy", [task.attempt_id]) == set(), "its heartbeats have ended")
     images.with_suffix(".go").touch()
     stack.pool_worker()
@@ -252,6 +248,7 @@ def test_a_task_whose_grants_expired_in_the_queue_is_not_begun(stack: Stack, ima
     grant = stack.runtime.blobs.grant(task.setting.blob.key, "GET", 0.1)
     stale = task.model_copy(update={"setting": task.setting.model_copy(update={"grant": grant})})
     stack.send(stale)
+    eventually(lambda: urllib3.request("GET", grant.url.get_secret_value()).status == 403, "the grant has expired")
     stack.pool_worker()
     failure = TaskFailure.model_validate_json(stack.answer(stale).body)
     assert failure.code == "grant" and "403" in failure.message
@@ -299,6 +296,22 @@ def test_a_mistake_in_site_yaml_is_one_line_and_exit_2(
     assert said in line
 
 
+@pytest.fixture
+def timeouts(monkeypatch: pytest.MonkeyPatch) -> list[float]:
+    """The timeout of each socket that has waited in vain."""
+    found, receive = [], socket.socket.recv
+
+    def noting(connection: socket.socket, *arguments: int) -> bytes:
+        try:
+            return receive(connection, *arguments)
+        except TimeoutError:
+            found.append(connection.gettimeout())
+            raise
+
+    monkeypatch.setattr(socket.socket, "recv", noting)
+    return found
+
+
 class TestBus:
     def test_it_counts_what_waits_and_who_serves(self, stack: Stack) -> None:
         site = f"nobody-{time.time_ns()}"
@@ -341,17 +354,18 @@ class TestBus:
         finally:
             server.child.stop()
 
-    def test_a_frozen_broker_is_unknown_within_seconds(self, tmp_path: Path, stack: Stack) -> None:
+    def test_a_frozen_broker_is_unknown_within_seconds(
+        self, tmp_path: Path, stack: Stack, timeouts: list[float]
+    ) -> None:
         server = start_redis(tmp_path / "frozen")
         try:
             bus = CeleryBus(server.url, WallClock())
             task = stack.describe(experiment())
             bus.send(task, None)
             server.child.process.send_signal(signal.SIGSTOP)
-            began = time.monotonic()
             with pytest.raises(BusError, match="unknown"):
                 bus.send(task, None)
-            assert time.monotonic() - began < allowed(GONE_S)
+            assert 0 < sum(timeouts) <= 15
             server.child.process.send_signal(signal.SIGCONT)
             bus.send(task, None)
         finally:

@@ -1,7 +1,6 @@
 """Runs commands as processes of their own, forked from one that has imported torch."""
 
-import json
-import subprocess
+import sys
 from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
@@ -9,10 +8,10 @@ from pathlib import Path
 import pytest
 import yaml
 
-from tests.support.fork_server import clean_environment
-
-__all__ = ["Quorate", "Said", "clean_environment", "file", "images", "quorate", "server"]
+from tests.support.fork_server import clean_environment, run
 from tests.support.toys import paint
+
+__all__ = ["Quorate", "Said", "clean_environment", "file", "images", "quorate"]
 
 
 @dataclass(frozen=True)
@@ -28,22 +27,11 @@ Quorate = Callable[..., Said]
 
 
 @pytest.fixture
-def server(fork_server: subprocess.Popen[str]) -> subprocess.Popen[str]:
-    return fork_server
-
-
-@pytest.fixture
-def quorate(fork_server: subprocess.Popen[str], tmp_path: Path) -> Quorate:
-    assert fork_server.stdin is not None and fork_server.stdout is not None
-
+def quorate(tmp_path: Path) -> Quorate:
     def ask(*argv: str, **env: str) -> Said:
-        assert fork_server.stdin is not None and fork_server.stdout is not None
-        files = {"out": str(tmp_path / "stdout.log"), "err": str(tmp_path / "stderr.log")}
-        env = {"QUORATE_CACHE": str(tmp_path / "cache"), **env}
-        fork_server.stdin.write(json.dumps({"argv": argv, "cwd": str(tmp_path), "env": env, **files}) + "\n")
-        fork_server.stdin.flush()
-        code = int(fork_server.stdout.readline())
-        return Said(code, Path(files["out"]).read_text(), Path(files["err"]).read_text())
+        own = {"QUORATE_CACHE": str(tmp_path / "cache"), "PYTHONWARNINGS": "ignore", **env}
+        done = run([sys.executable, "-m", "quorate", *argv], env=clean_environment() | own, cwd=tmp_path)
+        return Said(done.returncode, done.stdout, done.stderr)
 
     return ask
 

@@ -1,45 +1,30 @@
-"""A plugin of pytest with one process per session that imports torch once, and forks for each command."""
+"""Starts `python -m quorate...` as a fork of a process that has imported torch and open_clip, which take ten seconds.
 
+The fork is a real process with its own environment, output and exit status. Tests of what a command imports,
+or prints while it loads, must use `subprocess`.
+"""
+
+import atexit
+import contextlib
+import functools
+import json
 import os
+import select
+import signal
+import socket
 import subprocess
 import sys
-from collections.abc import Iterator
+import tempfile
+from collections.abc import Mapping, Sequence
 from pathlib import Path
+from typing import IO, Any, cast
 
-import pytest
+from quorate.infra.local import child_process
 
 ROOT = Path(__file__).parents[2]
-SERVER = """
-import gc, json, os, sys, traceback
-import torchvision  # what takes longest when a backbone is loaded
-from quorate.orchestrator.api import launcher
-from quorate.orchestrator.cli import app
-gc.freeze()
-
-def work(job):
-    os.chdir(job["cwd"])
-    os.environ.update(job["env"])
-    for number, file in ((1, job["out"]), (2, job["err"])):
-        os.dup2(os.open(file, os.O_WRONLY | os.O_CREAT | os.O_TRUNC), number)
-    sys.argv = ["quorate", *job["argv"]]
-    code = 0
-    try:
-        app.main()
-    except SystemExit as e:
-        code = e.code or 0
-    except BaseException:
-        traceback.print_exc()
-        code = 99
-    sys.stdout.flush()
-    sys.stderr.flush()
-    os._exit(code)
-
-for line in sys.stdin:
-    pid = os.fork()
-    if pid == 0:
-        work(json.loads(line))
-    print(os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1]), flush=True)
-"""
+READ_AT_START = {"PYTHONPATH": str(ROOT), "OMP_NUM_THREADS": "1", "LD_PRELOAD": ""}
+"""Variables that a fork cannot change, and their values in the fork server."""
+Command = Sequence[str | Path]
 
 
 def clean_environment() -> dict[str, str]:
@@ -47,9 +32,112 @@ def clean_environment() -> dict[str, str]:
     return os.environ | {"PYTHONPATH": str(ROOT), "COLUMNS": "120", "OMP_NUM_THREADS": "1"}
 
 
-@pytest.fixture(scope="session")
-def fork_server() -> Iterator[subprocess.Popen[str]]:
-    command = [sys.executable, "-W", "ignore", "-c", SERVER]
-    with subprocess.Popen(command, stdin=-1, stdout=-1, text=True, env=clean_environment(), cwd=ROOT) as process:
-        yield process
-        process.kill()  # a process that a test has forked may hold its input open
+@functools.cache
+def _server() -> socket.socket:
+    """The connection to this process's fork server, which starts at the first call."""
+    ours, theirs = socket.socketpair()
+    command = [sys.executable, "-m", "tests.support.fork_server_main"]
+    pipe = subprocess.PIPE  # if the streams of the server could seek, those of its forks would try to
+    with theirs:
+        server = subprocess.Popen(command, stdin=theirs, stdout=pipe, stderr=pipe, env=clean_environment(), cwd=ROOT)
+    for step in (ours.close, server.stdout.close, server.stderr.close, server.wait, server.kill):
+        atexit.register(step)
+    assert server.stdout.readline(), server.stderr.read().decode()
+    return ours
+
+
+class Forked:
+    """A forked command, with the methods of `subprocess.Popen` to watch and signal it. env: all of its variables."""
+
+    def __init__(
+        self,
+        command: Command,
+        env: Mapping[str, str],
+        cwd: Path | None,
+        out: IO[Any],
+        err: IO[Any],
+        *,
+        own_session: bool = False,
+    ) -> None:
+        self.args, self.returncode = [str(word) for word in command], cast("int | None", None)
+        ours, theirs = socket.socketpair()
+        with ours, theirs:
+            socket.send_fds(_server(), [b"."], [theirs.fileno(), out.fileno(), err.fileno()])
+            job = {
+                "argv": self.args[2:],
+                "cwd": os.path.abspath(cwd or "."),
+                "env": dict(env),
+                "own_session": own_session,
+            }
+            ours.sendall(f"{json.dumps(job)}\n".encode())
+            self._channel = ours.detach()
+        self.pid = self._read_number()
+
+    def _read_number(self) -> int:
+        line = b""
+        while not line.endswith(b"\n"):
+            byte = os.read(self._channel, 1)
+            assert byte, "the fork server has ended"
+            line += byte
+        return int(line)
+
+    def poll(self, timeout: float | None = 0) -> int | None:
+        """Its exit status, or None if it still runs after the timeout."""
+        if self.returncode is None:
+            channel = select.poll()
+            channel.register(self._channel, select.POLLIN)
+            if channel.poll(timeout and 1000 * timeout):
+                self.returncode = self._read_number()
+                os.close(self._channel)
+        return self.returncode
+
+    def wait(self, timeout: float | None = None) -> int:
+        """Its exit status. Raises subprocess.TimeoutExpired."""
+        if (status := self.poll(timeout)) is None:
+            raise subprocess.TimeoutExpired(self.args, timeout or 0)
+        return status
+
+    def send_signal(self, number: int) -> None:
+        if self.poll() is None:
+            with contextlib.suppress(ProcessLookupError):
+                os.kill(self.pid, number)
+
+    def terminate(self) -> None:
+        self.send_signal(signal.SIGTERM)
+
+    def kill(self) -> None:
+        self.send_signal(signal.SIGKILL)
+
+
+def can_fork(command: Command, env: Mapping[str, str]) -> bool:
+    """Whether it is a module of ours, and no variable changes how Python starts."""
+    is_ours = list(command[:2]) == [sys.executable, "-m"] and str(command[2]).startswith("quorate")
+    return is_ours and all(env.get(name, value) == value for name, value in READ_AT_START.items())
+
+
+def start(
+    name: str, command: Command, folder: Path, *, env: Mapping[str, str] | None = None, cwd: Path | None = None
+) -> child_process.Child:
+    """As `child_process.start`, which it calls for a command that cannot be forked."""
+    whole, log = {**os.environ, **(env or {})}, folder / f"{name}.log"
+    if not can_fork(command, whole):
+        return child_process.start(name, command, folder, env=env, cwd=cwd)
+    folder.mkdir(parents=True, exist_ok=True)
+    with log.open("ab") as out:
+        process = Forked(command, whole, cwd, out, out, own_session=True)
+    return child_process.Child(name, cast("subprocess.Popen[bytes]", process), log)
+
+
+def run(command: Command, *, env: Mapping[str, str], cwd: Path) -> subprocess.CompletedProcess[str]:
+    """As `subprocess.run` with `capture_output` and `text`. env: all variables of the command."""
+    if not can_fork(command, env):
+        return subprocess.run(command, env=env, cwd=cwd, capture_output=True, text=True, check=False)
+    with tempfile.TemporaryFile("w+") as out, tempfile.TemporaryFile("w+") as err:
+        process = Forked(command, env, cwd, out, err)
+        try:
+            status = process.wait()
+        finally:
+            process.kill()
+        out.seek(0)
+        err.seek(0)
+        return subprocess.CompletedProcess(process.args, status, out.read(), err.read())

@@ -2,18 +2,18 @@
 
 import os
 import signal
-import subprocess
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from quorate.infra.local.child_process import start, wait_for
+from quorate.infra.local.child_process import wait_for
 from quorate.schemas.report import Report
+from tests.support.fork_server import run, start
 
 CLI = [sys.executable, "-m", "quorate.orchestrator.cli.app"]
 ROOT = Path(__file__).parents[2]
-WITHIN_S = 180.0
+WITHIN_S = 300.0
 
 
 def quorate(*arguments: str, env: dict[str, str], cwd: Path) -> Report:
@@ -24,10 +24,7 @@ def quorate(*arguments: str, env: dict[str, str], cwd: Path) -> Report:
 
 
 def output_of(*arguments: str, env: dict[str, str], cwd: Path) -> str:
-    done = subprocess.run(
-        [*CLI, *arguments], env={**os.environ, "PYTHONPATH": str(ROOT), **env}, cwd=cwd,
-        capture_output=True, text=True, timeout=WITHIN_S, check=False,
-    )  # fmt: skip
+    done = run([*CLI, *arguments], env={**os.environ, "PYTHONPATH": str(ROOT), **env}, cwd=cwd)
     assert done.returncode == 0, done.stderr[-3000:]
     return done.stdout
 
@@ -44,7 +41,7 @@ def up(folder: Path, workers: int) -> Iterator[dict[str, str]]:
         yield dict(line.removeprefix("export ").replace("'", "").split("=", 1) for line in lines)
         pids = [int(line.split()[0]) for line in (folder / ".quorate/up/pids").read_text().splitlines()]
         child.process.send_signal(signal.SIGINT)
-        assert child.process.wait(60) == 0, child.log.read_text()
+        assert child.process.wait(WITHIN_S) == 0, child.log.read_text()
         assert not [pid for pid in pids if Path(f"/proc/{pid}").exists()], "all that was started is stopped"
     finally:
         child.stop(60)

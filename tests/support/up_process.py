@@ -12,7 +12,7 @@ from pathlib import Path
 from quorate.infra.local.local_servers import s3_program, valkey
 from tests.stack.servers import needed
 
-WITHIN_S = 120.0
+WITHIN_S = 300.0
 UP = [sys.executable, "-m", "quorate.orchestrator.cli.app", "up", "--workers", "1"]
 
 
@@ -32,7 +32,7 @@ def up(folder: Path, *options: str) -> Iterator[subprocess.Popen[bytes]]:
     finally:
         if process.poll() is None:
             process.send_signal(signal.SIGINT)
-            process.wait(60)
+            process.wait(WITHIN_S)
 
 
 def said(folder: Path) -> str:

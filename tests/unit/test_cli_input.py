@@ -9,9 +9,9 @@ from quorate.infra.bus import LONGEST_S
 from quorate.infra.celery_app import VISIBILITY_S
 from quorate.infra.celery_bus import KILL_AFTER_S
 from quorate.infra.local.free_ports import free_port
-from tests.support.command_line import Quorate, Said, file, images, quorate, server
+from tests.support.command_line import Quorate, Said, file, images, quorate
 
-__all__ = ["file", "images", "quorate", "server"]  # fixtures: commands in processes of their own
+__all__ = ["file", "images", "quorate"]  # fixtures: commands in processes of their own
 
 LONG = "x" * 5000
 

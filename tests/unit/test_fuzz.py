@@ -4,7 +4,6 @@ What is accepted is held against what was really uploaded and granted, not again
 """
 
 import json
-import time
 from collections import Counter
 from pathlib import Path
 from typing import Any
@@ -34,6 +33,7 @@ from quorate.workers.execution.worker import Worker
 from quorate.workers.method import State
 from quorate.workers.pipeline import Label, write_update
 from quorate.workers.tensors import Tensors, pack, unpack
+from tests.support.call_counts import at_most_calls
 from tests.support.mutations import mutants, noise
 from tests.support.toys import Office, ToyBackbone, experiment, paint
 
@@ -144,17 +144,18 @@ def test_a_manifest_of_ten_megabytes_leaves_few_lines(door: Door) -> None:
     whole["results"] += [{"client": f"c{i}", "metrics": scores} for i in range(1000)]
     text = json.dumps(whole)
     assert len(text) > 10_000_000
-    began = time.process_time()
-    heard = _sound(door, door.hear("manifest", text))
-    assert time.process_time() - began < 10
-    assert heard == {"answered": 1, "accepted": 2, "rejected": 8}
+    with at_most_calls(20_000):  # it has 40,000 metrics
+        lines = door.hear("manifest", text)
+    assert _sound(door, lines) == {"answered": 1, "accepted": 2, "rejected": 8}
 
 
-@pytest.mark.parametrize("text", ["x" * 10_000_000, "[" * 10_000_000, '{"run":"' + "r" * 10_000_000 + '"}'])
+@pytest.mark.parametrize(
+    "text", ["x" * 10_000_000, "[" * 10_000_000, '{"run":"' + "r" * 10_000_000 + '"}'], ids=["x", "[", "run"]
+)
 def test_ten_megabytes_of_rubbish_are_refused_soon(door: Door, text: str) -> None:
-    began = time.process_time()
-    assert not _sound(door, door.hear("manifest", text))
-    assert time.process_time() - began < 5
+    with at_most_calls(20_000):
+        lines = door.hear("manifest", text)
+    assert not _sound(door, lines)
 
 
 def test_2000_damaged_updates() -> None:

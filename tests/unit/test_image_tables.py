@@ -265,7 +265,7 @@ def test_skip_leaves_out_files_and_never_rows_that_are_wrong(root: Path) -> None
         read_table(_file(root, "path,label\na/9.png,dog\n"), "skip")
 
 
-@settings(deadline=None, suppress_health_check=(HealthCheck.function_scoped_fixture,), max_examples=200)
+@settings(suppress_health_check=(HealthCheck.too_slow, HealthCheck.function_scoped_fixture), max_examples=200)
 @given(data=st.binary(max_size=200) | st.text(max_size=100).map(lambda t: f"path,label,split\n{t}".encode()))
 def test_whatever_the_bytes_are_there_is_a_reason_of_one_line(root: Path, data: bytes) -> None:
     with pytest.raises(DataError) as caught:

@@ -50,7 +50,7 @@ def test_a_process_is_killed_with_all_that_came_of_it() -> None:
         family = descendants(child.pid)
         assert len(family) == 2
         slay(family)
-        assert child.wait(10) == -9
+        assert child.wait() == -9
     assert not descendants(child.pid)
 
 

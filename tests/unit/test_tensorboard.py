@@ -16,13 +16,13 @@ from quorate.orchestrator.monitoring import tensorboard
 from quorate.orchestrator.storage.journal import read_journal
 from quorate.orchestrator.storage.run_folder import Outcome
 from quorate.schemas.errors import ConfigError
-from tests.support.command_line import Quorate, quorate, server
+from tests.support.command_line import Quorate, quorate
 from tests.support.embedded import run
-from tests.support.long_run import WITHIN_S, long, started
+from tests.support.long_run import long, started
 from tests.support.small_runs import QUORUM, SLOW, small
 from tests.support.toys import paint
 
-__all__ = ["quorate", "server"]
+__all__ = ["quorate"]
 
 
 @pytest.fixture(scope="module")
@@ -71,14 +71,13 @@ def test_a_run_that_was_interrupted_is_drawn_once_and_from_its_beginning(
     monkeypatch.setenv("QUORATE_TENSORBOARD", str(tmp_path / "live"))
     rounds = {"versions": 80, "in_flight": 3, "quorum": 3, "floor": 3, "max_staleness": 0, "grace_s": 0}
     first = started(tmp_path / "a", str(long(tmp_path, rounds=rounds, evaluate={"every": 20, "final": True})))
-    assert first.stderr is not None
     lines = list(takewhile(lambda line: not line.startswith("v16 "), first.stderr))
     first.send_signal(signal.SIGINT)
-    lines.append(first.communicate(timeout=WITHIN_S)[1])
+    lines.append(first.communicate()[1])
     assert first.returncode == 130, "".join(lines)
     before = read(tmp_path / "live" / "long")
     resumed = started(tmp_path / "a", "--resume", "long")
-    said = resumed.communicate(timeout=WITHIN_S)[1]
+    said = resumed.communicate()[1]
     assert resumed.returncode == 0, said
     tensorboard.write(read_journal(tmp_path / "a" / "runs" / "long"), tmp_path / "after")
     live, after = read(tmp_path / "live" / "long"), read(tmp_path / "after")

@@ -352,4 +352,4 @@ def test_who_waits_for_torch_is_told(monkeypatch: pytest.MonkeyPatch) -> None:
         assert not told_of.is_set()
     monkeypatch.setattr(celery_worker, "SLOW_S", 0.0)
     with celery_worker.warn_if_slow(slow):
-        assert told_of.wait(10)
+        assert told_of.wait(300)

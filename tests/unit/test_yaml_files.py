@@ -4,7 +4,6 @@ import json
 import math
 import os
 import re
-import time
 import tracemalloc
 from pathlib import Path
 
@@ -15,6 +14,7 @@ from hypothesis import strategies as st
 
 from quorate.infra.formats.yaml_files import DEEPEST, LARGEST, MOST, parse, read_mapping
 from quorate.schemas.errors import ConfigError
+from tests.support.call_counts import at_most_calls
 
 SLOW = (HealthCheck.too_slow, HealthCheck.function_scoped_fixture)
 """A busy machine is no fault of the code."""
@@ -145,9 +145,8 @@ LAUGHS = "\n".join(
     ids=lambda text: text[:20],
 )
 def test_what_is_refused_is_refused_quickly(text: str, says: str) -> None:
-    began = time.process_time()
-    assert says in (told := _refusal(text)), told
-    assert time.process_time() - began < 5, "without bounds some of these take hours"
+    with at_most_calls(250 * MOST if "values" in says else 200_000):  # without bounds some of these take hours
+        assert says in (told := _refusal(text)), told
 
 
 def test_a_file_of_a_hundred_megabytes_is_refused_before_it_is_parsed(tmp_path: Path) -> None:

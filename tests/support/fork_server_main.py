@@ -1,0 +1,95 @@
+"""The program behind fork_server.py: it imports the slow libraries once, and forks for each `python -m MODULE`.
+
+A request is one byte on standard input with three files: a socket for the job and its answers, stdout and stderr.
+"""
+
+import atexit
+import gc
+import importlib
+import json
+import os
+import runpy
+import signal
+import socket
+import sys
+import warnings
+import weakref
+from typing import Any
+
+COMMANDS = (f"quorate.orchestrator.cli.{name}" for name in ("run", "check", "report"))
+PRELOADED = ("open_clip", "quorate.orchestrator.api.launcher", *COMMANDS)
+CRASHED = 99
+"""The exit status after an uncaught exception. Python's own is 1, which also means a failed run."""
+
+status = CRASHED
+
+
+def leave() -> None:
+    """End without taking the imported libraries apart, which takes a second."""
+    try:
+        sys.stdout.flush()
+        sys.stderr.flush()
+    finally:
+        os._exit(status)
+
+
+def serve() -> dict[str, Any]:
+    """Fork for each request. Returns in the process that is to do the job."""
+    signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # the kernel reaps the children
+    with socket.socket(fileno=os.dup(0)) as requests:
+        while files := socket.recv_fds(requests, 1, 3)[1]:
+            if os.fork() == 0:
+                return supervise(*files)
+            for file in files:
+                os.close(file)
+    os._exit(0)
+
+
+def supervise(channel: int, out: int, err: int) -> dict[str, Any]:
+    """Fork again, and report the child's pid and then its exit status. Returns in the child."""
+    signal.signal(signal.SIGCHLD, signal.SIG_DFL)
+    with open(channel, closefd=False) as lines:
+        job: dict[str, Any] = json.loads(lines.readline())
+    if (pid := os.fork()) == 0:
+        if job.pop("own_session"):
+            os.setsid()
+        os.write(channel, b"%d\n" % os.getpid())
+        os.close(channel)
+        for number, file in enumerate((os.open(os.devnull, os.O_RDONLY), out, err)):
+            os.dup2(file, number)
+            os.close(file)
+        return job
+    try:
+        os.write(channel, b"%d\n" % os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1]))
+    finally:
+        os._exit(0)
+
+
+def execute(argv: list[str], cwd: str, env: dict[str, str]) -> int:
+    """Do what `python -m` does, and return the exit status."""
+    os.chdir(cwd)
+    os.environ.clear()
+    os.environ.update(env)
+    importlib.reload(sys.modules["huggingface_hub.constants"])  # it reads the environment
+    if env.get("PYTHONWARNINGS") == "ignore":
+        warnings.simplefilter("ignore")
+    sys.argv, sys.path[0] = argv, cwd
+    try:
+        runpy.run_module(argv[0], run_name="__main__", alter_sys=True)
+    except SystemExit as e:
+        return int(e.code or 0)
+    return 0
+
+
+if __name__ == "__main__":
+    atexit.register(leave)  # the first to be registered is the last to run
+    gc.disable()
+    for name in PRELOADED:
+        importlib.import_module(name)
+    assert "billiard" not in sys.modules, "a worker sets REMAP_SIGTERM before it imports that"
+    for finalizer in filter(lambda found: type(found) is weakref.finalize, gc.get_objects()):
+        finalizer.atexit = False  # or each fork would unregister the operators of torch
+    gc.freeze()
+    gc.enable()
+    print("ready", flush=True)
+    status = execute(**serve())
