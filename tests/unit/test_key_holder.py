@@ -2,13 +2,14 @@
 
 import subprocess
 import sys
+from unittest.mock import MagicMock
 
 import pytest
 from click.testing import CliRunner
 
 from quorate.orchestrator.cli.app import quorate
 from quorate.orchestrator.privacy.key_holder import KeyHolder
-from quorate.orchestrator.privacy.key_holder_client import RemoteKeyHolder
+from quorate.orchestrator.privacy.key_holder_client import RemoteKeyHolder, connect
 from quorate.orchestrator.privacy.masked_sum import sealed_seed
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.privacy import MaskRequest, Protection, Terms
@@ -82,3 +83,14 @@ def test_enrolling_in_a_wrong_folder_makes_no_second_key(tmp_path):
     result = CliRunner().invoke(quorate, ["key-holder", "enrol", "north", "--folder", str(tmp_path)])
     assert "holds no key" in str(result.exception)
     assert not list(tmp_path.iterdir())
+
+
+def test_an_invited_key_holder_is_not_asked_for_a_sum_of_more_than_64_mib(monkeypatch):
+    call = MagicMock(return_value=(200, b""))
+    monkeypatch.setattr("quorate.infra.sites.calls.Caller", lambda settings, site: MagicMock(call=call))
+    holder, most = connect("site:keys"), 64 * 2**20 // 4  # a masked number has four bytes
+    with pytest.raises(ConfigError, match=r"at most 64 MiB.*smaller adapter"):
+        holder.check(MaskRequest(terms=Terms(run="toy", length=most + 1, threshold=2), seeds=[]))
+    assert not call.called
+    holder.check(MaskRequest(terms=Terms(run="toy", length=most, threshold=2), seeds=[]))
+    assert call.call_args.args[0] == "check"

@@ -1,0 +1,202 @@
+"""`quorate gateway`, `join` and `relay` without Redis, S3 or HAProxy. tests/stack/test_gateway.py has the real ones."""
+
+import os
+from collections import defaultdict
+from collections.abc import Iterator
+from pathlib import Path
+from unittest.mock import MagicMock, patch
+
+import pytest
+from click.testing import CliRunner, Result
+
+from quorate.infra.access.key_folder import KeyFolder
+from quorate.infra.access.keyring import Generation
+from quorate.infra.access.permissions import inbox
+from quorate.infra.local.free_ports import free_port
+from quorate.infra.sites import gateway, joining
+from quorate.infra.sites.address import PublicAddress
+from quorate.infra.sites.certificates import check_certificate, private_certificate
+from quorate.infra.sites.invitation import Invitation, read_invitation
+from quorate.orchestrator.cli.app import quorate as cli
+from quorate.schemas.base import digest
+from quorate.schemas.errors import QuorateError
+from tests.support.site_images import write_site_images
+
+BUS, STATE = "redis://127.0.0.1:1/0", "redis://127.0.0.1:1/1"
+NEW_KEY = joining.NewKey(answer_key="0" * 64, password_sha256="1" * 64).model_dump_json()
+
+
+def quorate(*words: str, **env: str) -> Result:
+    """A command in this process. Its errors are raised."""
+    return CliRunner().invoke(cli, words, env=env, catch_exceptions=False)
+
+
+@pytest.fixture(autouse=True)
+def contained(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
+    """These commands change the environment, the logging and the trusted CA of their process."""
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr("quorate.infra.logs.setup", MagicMock())
+    monkeypatch.setattr("quorate.infra.tls.trust", MagicMock())
+    with patch.dict(os.environ):
+        yield
+
+
+@pytest.fixture
+def keys(tmp_path: Path) -> KeyFolder:
+    folder = KeyFolder(tmp_path / "keys")
+    folder.init()
+    return folder
+
+
+@pytest.fixture
+def operator(keys: KeyFolder) -> dict[str, str]:
+    """The settings of the coordinator."""
+    s3 = {"BLOBS": "http://127.0.0.1:2/quorate", "S3_ACCESS_KEY": "user", "S3_SECRET_KEY": "secret"}
+    return {
+        f"QUORATE_{name}": text for name, text in {"KEYS": str(keys.path), "BUS": BUS, "STATE": STATE, **s3}.items()
+    }
+
+
+@pytest.fixture
+def execv(monkeypatch: pytest.MonkeyPatch) -> MagicMock:
+    """Takes the place of the start of HAProxy."""
+    monkeypatch.setattr(gateway, "haproxy", lambda: Path("haproxy"))
+    monkeypatch.setattr(os, "execv", started := MagicMock())
+    return started
+
+
+def test_the_gateway_starts_haproxy_with_the_servers_and_a_certificate_for_its_address(
+    keys: KeyFolder, operator: dict[str, str], execv: MagicMock
+) -> None:
+    listen, folder = f"127.0.0.1:{free_port()}", keys.path / "gateway"
+    said = quorate("gateway", "--public", "hub.example:8443", "--listen", listen, **operator).stdout
+    assert said.startswith("sites connect to hub.example:8443;")
+    execv.assert_called_once_with("haproxy", ["haproxy", "-db", "-C", str(folder), "-f", "haproxy.cfg"])
+    for line in (f"bind {listen} ssl", "server redis 127.0.0.1:1\n", "server s3 127.0.0.1:2 ", "path_beg /quorate/"):
+        assert line in (folder / "haproxy.cfg").read_text()
+    keys.invite("north", "site", BUS, STATE)
+    check_certificate(folder / "server.pem", "hub.example", read_invitation(keys.invitation_of("north")).ca)
+
+
+@pytest.mark.parametrize(
+    ("words", "env", "says"),
+    [
+        ([], {}, "needs --public"),
+        (["--public", "https://hub"], {}, "--public: .*HOST:PORT"),
+        (["--public", "hub.example", "--key", "key.pem"], {}, "--key needs --certificate"),
+        (["--public", "hub.example"], {"QUORATE_BUS": "redis://127.0.0.1:3/0"}, "on one server"),
+        (["--public", "hub.example"], {"QUORATE_KEYS": ""}, "QUORATE_KEYS is not set"),
+    ],
+)
+def test_a_gateway_with_a_mistake_does_not_start(
+    operator: dict[str, str], execv: MagicMock, words: list[str], env: dict[str, str], says: str
+) -> None:
+    with pytest.raises(QuorateError, match=says) as refused:
+        quorate("gateway", *words, **operator | env)
+    assert refused.value.exit_code == 2 and not execv.called
+
+
+class Coordinator:
+    """Stands in for the servers between a site and the relay. users: the relay's changes to the users of Redis."""
+
+    def __init__(self, keys: KeyFolder, settings: dict[str, str], monkeypatch: pytest.MonkeyPatch) -> None:
+        self.keys, self.settings, self.users = keys, settings, MagicMock()
+        self.streams: dict[str, list[tuple[str, dict[str, str]]]] = defaultdict(list)
+        self.redis = MagicMock()
+        pipeline = self.redis.pipeline().__enter__()
+        pipeline.xadd = lambda name, fields: self.streams[name].append(("1-0", fields))
+        pipeline.execute = lambda: ("1-0", True)
+        self.redis.xdel = lambda name, id: self.streams[name].clear()
+        for module in ("access.worker_stores", "sites.relay"):
+            monkeypatch.setattr(f"quorate.infra.{module}.connect", lambda url: self.redis)
+        monkeypatch.setattr("quorate.infra.sites.relay.RedisUsers", lambda *_: self.users)
+        monkeypatch.setattr("quorate.infra.sites.relay.Monitor", MagicMock())
+        monkeypatch.setattr(
+            "quorate.infra.presigned.pool", lambda **_: MagicMock(**{"request.return_value.status": 200})
+        )
+        monkeypatch.setattr(joining, "_is_accepted", self.accepts)
+
+    @property
+    def north(self) -> Generation:
+        """The newest key of the site."""
+        return self.keys.sites()["north"].generations[-1]
+
+    def relay(self) -> None:
+        """Let the relay read the streams once, and interrupt it then."""
+        self.redis.xread.side_effect = [dict(self.streams), KeyboardInterrupt]
+        assert quorate("relay", **self.settings).exit_code == 0
+
+    def accepts(self, credentials: Invitation) -> bool:
+        if any(self.streams.values()):
+            self.relay()
+        return digest(credentials.password.encode()) == self.north.password_sha256
+
+
+@pytest.fixture
+def coordinator(keys: KeyFolder, operator: dict[str, str], monkeypatch: pytest.MonkeyPatch) -> Coordinator:
+    """It has invited north, whose invitation and images are in the current folder."""
+    PublicAddress(address="hub.example:8443", ca=private_certificate(Path("ca"), "hub.example")[1]).save(keys.path)
+    keys.invite("north", "site", BUS, STATE)
+    Path("north.invitation").write_bytes(keys.invitation_of("north").read_bytes())
+    write_site_images(Path("images"))
+    return Coordinator(keys, operator, monkeypatch)
+
+
+@pytest.fixture
+def worker(monkeypatch: pytest.MonkeyPatch) -> MagicMock:
+    """Takes the place of the site's worker."""
+    monkeypatch.setattr("quorate.workers.celery_worker.main", main := MagicMock(return_value=0))
+    return main
+
+
+def test_a_site_joins_once_with_secrets_of_its_own_and_starts_again_with_them(
+    coordinator: Coordinator, worker: MagicMock, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    done = quorate("join", "north.invitation", "images")
+    assert done.exit_code == 0 and "north is connected to hub.example:8443" in done.stdout
+    own = read_invitation(joining.CREDENTIALS)
+    assert own.password != read_invitation(Path("north.invitation")).password
+    assert coordinator.accepts(own) and not coordinator.north.is_invitation
+    coordinator.users.update.assert_called_once_with(coordinator.keys.sites())
+    coordinator.users.disconnect.assert_called_once_with("north")
+    assert os.environ["QUORATE_WORKER_KEY"] == own.key and "images" in Path("site.yaml").read_text()
+
+    assert quorate("join").exit_code == 0
+    assert [call.kwargs["site"] for call in worker.call_args_list] == ["north", "north"]
+
+    Path("thief").mkdir()
+    monkeypatch.chdir("thief")
+    with pytest.raises(joining.KeyRefused, match="used elsewhere or withdrawn"):
+        quorate("join", "../north.invitation", "../images")
+    assert not os.listdir()
+
+
+@pytest.mark.parametrize(
+    ("words", "says"),
+    [
+        ([], "no site has joined in this folder"),
+        (["--health"], "no site has joined in this folder"),
+        (["south.invitation", "images"], "there is no file south.invitation"),
+        (["north.invitation"], "a new site needs its images"),
+    ],
+)
+def test_a_mistake_in_joining_leaves_the_invitation_open(
+    coordinator: Coordinator, worker: MagicMock, words: list[str], says: str
+) -> None:
+    with pytest.raises(QuorateError, match=says) as refused:
+        quorate("join", *words)
+    assert refused.value.exit_code == 2 and coordinator.north.is_invitation and not worker.called
+
+
+@pytest.mark.parametrize("body", ["not JSON", NEW_KEY], ids=["rubbish", "key"])
+def test_the_relay_discards_what_the_invitation_has_not_signed(coordinator: Coordinator, body: str) -> None:
+    before, waiting = coordinator.north, coordinator.streams[inbox("north", joining.JOIN)]
+    waiting.append(("1-0", {"author": "manifest", "body": body, "signature": "ab" * 64}))
+    coordinator.relay()
+    assert not waiting and coordinator.north == before and not coordinator.users.update.called
+
+
+@pytest.mark.parametrize(("env", "says"), [({}, "QUORATE_KEYS is not set"), ({"QUORATE_KEYS": "keys"}, "Redis URLs")])
+def test_a_relay_needs_keys_and_redis(keys: KeyFolder, env: dict[str, str], says: str) -> None:
+    with pytest.raises(QuorateError, match=says):
+        quorate("relay", **env)
