@@ -14,7 +14,7 @@ from tests.stack.servers import redis_server, s3_server
 __all__ = ["browser", "redis_server", "s3_server"]
 
 pytest.register_assert_rewrite("tests.support")
-pytest_plugins = ["tests.support.isolation", "tests.support.tiers", "tests.support.fork_server"]
+pytest_plugins = ["tests.support.isolation", "tests.support.tiers", "tests.support.shared_fits"]
 
 # A shell that starts the tests in the background makes them ignore Ctrl-C, and so would whom they start.
 signal.signal(signal.SIGINT, signal.default_int_handler)

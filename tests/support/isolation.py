@@ -1,6 +1,7 @@
 """A plugin of pytest that hides the developer's settings and cache from the tests and from what they start."""
 
 import os
+import shutil
 import tempfile
 from pathlib import Path
 
@@ -10,15 +11,33 @@ STEERING = ("QUORATE_EXAMPLES", "QUORATE_KILLS", "QUORATE_MATRIX", "QUORATE_SCRE
 """Variables that steer the tests themselves."""
 CACHE = "TESTS_SHARED_CACHE"
 """Names the session's cache, also while a test has set QUORATE_CACHE to one of its own."""
+MEMORY = Path("/dev/shm")
+"""On a slow disk, deleting the files of an earlier session alone takes a minute."""
 
 
+def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.addoption("--in-memory", action="store_true", help=f"keep temporary files in {MEMORY}, if it has room")
+
+
+@pytest.hookimpl(tryfirst=True)  # before pytest reads --basetemp
 def pytest_configure(config: pytest.Config) -> None:
     if hasattr(config, "workerinput"):  # a process of xdist inherits the environment
         return
-    patch, cache = pytest.MonkeyPatch(), tempfile.TemporaryDirectory(prefix="quorate-cache-")
-    config.add_cleanup(cache.cleanup)
+    in_memory = config.getoption("--in-memory") and not config.option.basetemp and has_room(MEMORY)
+    patch, session = pytest.MonkeyPatch(), Path(tempfile.mkdtemp(prefix="quorate-", dir=MEMORY if in_memory else None))
+    config.add_cleanup(lambda: shutil.rmtree(session, ignore_errors=True))
     config.add_cleanup(patch.undo)
-    isolate(patch, Path(cache.name))
+    if in_memory:
+        config.option.basetemp = session / "tmp"
+    (session / "cache").mkdir()
+    isolate(patch, session / "cache")
+
+
+def has_room(folder: Path) -> bool:
+    """Whether it has more than twice the 3 GB that the slow tier writes, and programs may run from it."""
+    if not os.access(folder, os.W_OK):
+        return False
+    return shutil.disk_usage(folder).free > 8 * 2**30 and not os.statvfs(folder).f_flag & os.ST_NOEXEC
 
 
 def isolate(patch: pytest.MonkeyPatch, cache: Path) -> None:

@@ -1,0 +1,26 @@
+"""A plugin of pytest with which a sweep fits each owner's own model once. The fits are a quarter of a small run.
+
+The model depends only on its inputs, so other inputs still show. tests/runs/test_sigkill.py compares real fits.
+"""
+
+from typing import Any
+
+import pytest
+
+
+@pytest.fixture(autouse=True)
+def _shared_fits(request: pytest.FixtureRequest) -> None:
+    if "sweep" not in request.fixturenames:
+        return
+    from quorate.workers.execution import evaluation  # only here, because it imports torch
+
+    fit, fitted = evaluation.fit_alone, {}
+
+    def fit_once(train: Any, val: Any, zero_shot: Any, **options: Any) -> Any:
+        tensors = (train.x, train.y, val.x, val.y, zero_shot)
+        key = (*((t.shape, t.numpy(force=True).tobytes()) for t in tensors), *options.items())
+        if key not in fitted:
+            fitted[key] = fit(train, val, zero_shot, **options)
+        return fitted[key]
+
+    request.getfixturevalue("monkeypatch").setattr(evaluation, "fit_alone", fit_once)
