@@ -40,6 +40,7 @@ def _server() -> socket.socket:
     pipe = subprocess.PIPE  # if the streams of the server could seek, those of its forks would try to
     with theirs:
         server = subprocess.Popen(command, stdin=theirs, stdout=pipe, stderr=pipe, env=clean_environment(), cwd=ROOT)
+    assert server.stdout and server.stderr
     for step in (ours.close, server.stdout.close, server.stderr.close, server.wait, server.kill):
         atexit.register(step)
     assert server.stdout.readline(), server.stderr.read().decode()
