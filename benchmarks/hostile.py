@@ -3,6 +3,7 @@
 Ten owners of drawn images, two of them hostile. Again: `python -m benchmarks hostile` (some minutes on 2 cores).
 """
 
+import shlex
 from collections.abc import Mapping
 from dataclasses import replace
 from pathlib import Path
@@ -37,12 +38,13 @@ RULES: dict[str, tuple[str, ...]] = {
 }
 OWNERS, HOSTILE = 10, ("client-0", "client-1")
 COMMON = (
+    "defaults=0.4",
     "data.hold_out=[]",
     "simulate=null",
     f"data.partition={{name: iid, params: {{clients: {OWNERS}}}}}",
     "rounds={versions: 10, in_flight: 10, quorum: 10, floor: 10, grace_s: 0, max_staleness: 0}",
     "codec={name: raw}",
-    "evaluate={every: 0, final: true}",
+    "evaluate={every: 0, final: true, alone: false, per_class: false}",
 )
 
 
@@ -154,4 +156,4 @@ def _cell(found: Mapping[int, float]) -> str:
 
 
 def _options() -> str:
-    return "\n".join(f"- {name}: `{process.sets(rule)}`" for name, rule in RULES.items())
+    return "\n".join(f"- {name}: `{' '.join(f'--set {shlex.quote(o)}' for o in rule)}`" for name, rule in RULES.items())
