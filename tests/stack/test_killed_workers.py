@@ -33,7 +33,7 @@ def staffed(stage: Field) -> None:
     stage.staff(2)
 
 
-def test_killed_in_training_it_is_done_elsewhere_within_ten_seconds(stage: Field, undisturbed: Outcome) -> None:
+def test_killed_in_training_it_is_done_elsewhere_before_its_deadline(stage: Field, undisturbed: Outcome) -> None:
     """test_liveness.py counts the checks until a worker is missed, and benchmarks/recovery.py measures the seconds."""
     orders = stage.orders("killed")
     with orders.tell("wait", "flat-0", 1) as waiting:
