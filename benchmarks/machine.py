@@ -19,8 +19,6 @@ PACKAGES = (
     "minio",
     "pydantic",
     "pillow",
-    "numba",
-    "simplejpeg",
     "open_clip_torch",
 )
 ROOT = Path(__file__).parent.parent

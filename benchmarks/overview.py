@@ -8,7 +8,7 @@ from typing import Any
 from benchmarks import accuracy, accuracy_page, gpu, hostile, race, race_page
 from benchmarks.machine import Where
 from benchmarks.markdown import release, table
-from benchmarks.peers import failures, image_files
+from benchmarks.peers import failures
 from benchmarks.peers.comparison import summary
 from benchmarks.peers.measurement import Peers
 from quorate import __version__
@@ -40,11 +40,10 @@ def page(results: Mapping[str, Any]) -> str:
 
 
 def _peers(found: Peers) -> str:
-    if not (found.rounds and found.failures and found.simulation and found.image_files):
+    if not (found.rounds and found.failures and found.simulation):
         return ""
     where = found.rounds.where
     peers = ", ".join(f"{name} {where.versions[name]}" for name in PEERS)
-    fast, plain = (median(found.image_files.rates(work)) for work in (image_files.ONE_CORE, image_files.PILLOW))
     return f"""## Beside other products
 
 `python -m benchmarks peers` (Linux, root) gives each product the same work in turn, with the best settings that we
@@ -57,8 +56,7 @@ found. Figures are medians. {_measured(where)} Peers: {peers}.
   uses one, and stores, checks and records each update, so that a run can resume and be audited.
   {_measured(found.simulation.where)}
 - LoRA trains ViT-B/32 on one CPU thread.
-- The images are 500-pixel JPEGs for the bundled `small`, with the extra `fast` already loaded. One core decodes
-  {fast:.0f} per second with it and {plain:.0f} without. This machine's speed varies by a third.
+- [Backbones](backbones.md#speed) compares encoding with a published model.
 
 Time from a failure to the next round, one run each. A round may close one second after three of four clients have
 answered, except in the last row.

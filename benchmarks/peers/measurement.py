@@ -9,18 +9,17 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from benchmarks.machine import ROOT, here
-from benchmarks.peers import failures, image_files, lora, rounds, simulation
+from benchmarks.peers import failures, lora, rounds, simulation
 from benchmarks.peers.comparison import Part, Row, goals
 from benchmarks.peers.environments import OURS, PEERS, installed
 from benchmarks.peers.failures import Failures
-from benchmarks.peers.image_files import ImageFiles
 from benchmarks.peers.lora import LoraTraining
 from benchmarks.peers.rounds import Rounds
 from benchmarks.peers.simulation import Simulation
 from quorate.schemas.base import Frozen
 
 PARTS: dict[str, type[Part]] = {
-    "rounds": Rounds, "failures": Failures, "simulation": Simulation, "lora": LoraTraining, "image_files": ImageFiles,
+    "rounds": Rounds, "failures": Failures, "simulation": Simulation, "lora": LoraTraining,
 }  # fmt: skip
 """By the name of the module that measures it."""
 
@@ -39,11 +38,10 @@ class Peers(Frozen):
     failures: Failures | None = None
     simulation: Simulation | None = None
     lora: LoraTraining | None = None
-    image_files: ImageFiles | None = None
 
     def rows(self) -> list[Row]:
         """The lines of the table with which docs/benchmarks.md opens."""
-        parts = (self.rounds, self.simulation, self.lora, self.image_files)
+        parts = (self.rounds, self.simulation, self.lora)
         return [row for part in parts if part for row in part.rows()]
 
 
@@ -81,7 +79,6 @@ def section(found: Peers) -> str:
             *([failures.section(found.failures)] if found.failures else []),
             *([simulation.section(found.simulation)] if found.simulation else []),
             *([lora.section(found.lora)] if found.lora else []),
-            *([image_files.section(found.image_files)] if found.image_files else []),
         ]
     )
     return f"""## Beside other products

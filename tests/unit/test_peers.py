@@ -9,7 +9,6 @@ import numpy as np
 import pytest
 
 from benchmarks.peers.comparison import Row, goals
-from benchmarks.peers.image_files import ALL_CORES, ONE_CORE, ImageFiles, Run
 from benchmarks.peers.processes import descendants, slay
 from benchmarks.peers.work import add_one
 
@@ -52,10 +51,3 @@ def test_a_process_is_killed_with_all_that_came_of_it() -> None:
         slay(family)
         assert child.wait() == -9
     assert not descendants(child.pid)
-
-
-def test_how_decoding_scales_is_the_median_of_the_ratios_within_a_turn() -> None:
-    # Ratios 1.6, 1.5, 2.0, 1.9 and 1.9. The ratio of the medians would be 160 / 90.
-    turns = [(100.0, 160.0), (200.0, 300.0), (50.0, 100.0), (90.0, 171.0), (80.0, 152.0)]
-    runs = [Run(work=work, rate=rate) for turn in turns for work, rate in zip((ONE_CORE, ALL_CORES), turn, strict=True)]
-    assert ImageFiles.model_construct(runs=tuple(runs)).times(ALL_CORES, ONE_CORE) == 1.9
