@@ -398,7 +398,7 @@ class TestRedisState:
     ) -> None:
         from quorate.infra.redis_state import client, key
 
-        redis.acquire(run, "a", 5)
+        redis.acquire(run, "a", 600)
         client(redis_server.url).pexpire(key(run, "lease"), 3_600_000)  # the server's clock went back by an hour
         assert not redis.acquire(run, "b", 0.05)
         assert eventually(lambda: redis.acquire(run, "b", 0.05))

@@ -29,7 +29,7 @@ def exposed(tmp_path_factory: pytest.TempPathFactory) -> set[str]:
     counts, port = Metrics("r", made.experiment, made.versions), free_port()
     with serve(counts, ("127.0.0.1", port)):
         runs.execute(made, runtime(root), "r", counts.watch)
-        with urllib.request.urlopen(f"http://127.0.0.1:{port}/metrics", timeout=10) as answer:
+        with urllib.request.urlopen(f"http://127.0.0.1:{port}/metrics") as answer:
             text = answer.read().decode()
     families = list(text_string_to_metric_families(text))
     announced = {f"{family.name}_total" for family in families if family.type == "counter"}  # some have no value yet

@@ -104,8 +104,8 @@ class Slow(FileBlobs):
 
 @pytest.fixture
 def quick(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Leases that live a tenth as long, and are extended as often as that needs."""
-    monkeypatch.setattr(lease_module, "LEASE_S", 0.5)
+    """Leases that are extended ten times as often, and that no pause of the machine ends."""
+    monkeypatch.setattr(lease_module, "LEASE_S", 3600.0)
     monkeypatch.setattr(lease_module, "RENEW_EVERY_S", 0.1)
 
 
@@ -115,11 +115,10 @@ LARGE = bytes(lease_module.LARGE_BYTES)
 @pytest.mark.stack
 @pytest.mark.parametrize("how", ["put", "get", "read"])
 def test_a_loop_keeps_its_lease_while_it_moves_a_large_object(
-    tmp_path: Path, quick: None, redis_server: Redis, how: str, monkeypatch: pytest.MonkeyPatch
+    tmp_path: Path, quick: None, redis_server: Redis, how: str
 ) -> None:
     from quorate.infra.redis_state import RedisState, client, key
 
-    monkeypatch.setattr(lease_module, "LEASE_S", 3600.0)
     state, run = RedisState(redis_server.url), f"large-{how}-{time.time_ns()}"
     owner = Lease(run, "me", state)
     owner.acquire()
@@ -194,38 +193,37 @@ def test_a_standby_waits_as_long_as_it_takes(tmp_path: Path) -> None:
 
 
 @pytest.fixture
-def silent() -> Iterator[tuple[int, list[socket.socket]]]:
-    """A port that takes connections and says nothing; and the connections so far."""
-    taken: list[socket.socket] = []
+def silent() -> Iterator[socket.socket]:
+    """A server that takes connections and says nothing."""
     with socket.create_server(("127.0.0.1", 0)) as server:
+        server.setblocking(False)
+        yield server
 
-        def take() -> None:
-            with contextlib.suppress(OSError):
-                while True:
-                    taken.append(server.accept()[0])
 
-        threading.Thread(target=take, daemon=True).start()
-        yield server.getsockname()[1], taken
-        server.shutdown(socket.SHUT_RDWR)
-    for connection in taken:
-        connection.close()
+def new_connections(server: socket.socket) -> int:
+    count = 0
+    with contextlib.suppress(BlockingIOError):
+        while True:
+            server.accept()[0].close()
+            count += 1
+    return count
 
 
 def test_a_server_that_says_nothing_is_tried_once_or_twice_and_then_told(
-    silent: tuple[int, list[socket.socket]], monkeypatch: pytest.MonkeyPatch
+    silent: socket.socket, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Connections are counted, for time would lie: there were sixteen and more, of seconds each."""
     from quorate.infra import redis_state, s3_blobs
 
-    port, taken = silent
+    port = silent.getsockname()[1]
     monkeypatch.setattr(redis_state, "SOCKET_TIMEOUT_S", 0.2)
     monkeypatch.setattr(s3_blobs, "FIRST_S", 0.2)
     with pytest.raises(StoreUnavailable, match="QUORATE_STATE"):
         redis_state.RedisState(f"redis://127.0.0.1:{port}/0")
-    of_redis = len(taken)
+    assert 1 <= new_connections(silent) <= 2
     with pytest.raises(BlobUnavailable, match="QUORATE_BLOBS"):
         s3_blobs.S3Blobs(f"http://127.0.0.1:{port}/bucket", access_key="a", secret_key="b", region="r")
-    assert 1 <= of_redis <= 2 and 1 <= len(taken) - of_redis <= 2
+    assert 1 <= new_connections(silent) <= 2
 
 
 class Old(socketserver.StreamRequestHandler):

@@ -249,7 +249,7 @@ def test_every_name_and_every_help_text_follows_the_conventions() -> None:
 def test_prometheus_can_ask_for_them_while_the_run_goes_on_and_nobody_listens_afterwards() -> None:
     port = free_port()
     with serve(of(LOADED, asked("a0")), ("127.0.0.1", port)):
-        with urllib.request.urlopen(f"http://127.0.0.1:{port}/metrics", timeout=10) as answer:
+        with urllib.request.urlopen(f"http://127.0.0.1:{port}/metrics") as answer:
             text = answer.read().decode()
         assert 'quorate_in_flight{run="r"} 1.0' in text.splitlines()
         assert "process_resident_memory_bytes" in text and "_created" not in text

@@ -6,8 +6,9 @@ import os
 import subprocess
 import time
 from collections.abc import Callable, Sequence
+from itertools import count
 from pathlib import Path
-from threading import Event
+from threading import Barrier, Event, current_thread
 from types import SimpleNamespace
 from typing import Any
 
@@ -191,16 +192,16 @@ def test_a_device_is_tested_by_a_product(monkeypatch: pytest.MonkeyPatch) -> Non
 
 
 def test_the_passes_go_one_by_one_where_memory_is_short() -> None:
-    under_way, most = [0], [0]
+    calls, first_two, first_pool, later = count(), Barrier(2, timeout=300), set(), set()
 
     def tower(rows: torch.Tensor) -> torch.Tensor:
-        under_way[0] += 1
-        most[0] = max(most[0], under_way[0])
-        time.sleep(0.01)
-        crowded = under_way[0] > 1
-        under_way[0] -= 1
-        if crowded:
+        if next(calls) < 2:
+            first_pool.add(current_thread())
+            first_two.wait()
+        if current_thread() in first_pool:
             raise torch.OutOfMemoryError("CUDA out of memory")
+        later.add(current_thread())
+        time.sleep(0.01)  # if there were a second thread, it would get a pass too
         return rows.flatten(1)[:, :2]
 
     threads, pixels = torch.get_num_threads(), torch.randn(100, 4)
@@ -209,7 +210,7 @@ def test_the_passes_go_one_by_one_where_memory_is_short() -> None:
         assert torch.equal(_reproducible.encode(tower, pixels, torch.device("cpu"), 2), pixels[:, :2])
     finally:
         torch.set_num_threads(threads)
-    assert most == [2]
+    assert (len(first_pool), len(later)) == (2, 1)
 
 
 @pytest.fixture
