@@ -103,7 +103,7 @@ def class_texts(clip: Clip, count: int, repetitions: int) -> Iterator[Row]:
 
 def _precision(clip: Clip) -> str:
     """That of Quorate and OpenVINO. The other peers have fp32."""
-    return "fp32" if clip.image_fingerprint == clip.fingerprint else "bf16"
+    return clip.image_variant or "fp32"
 
 
 def _prepare_runtimes(clip: Clip, image: Path, folder: Path) -> list[str]:

@@ -52,11 +52,11 @@ def test_loading_the_model_does_not_count_as_encoding(tmp_path: Path, monkeypatc
     clock, steps = SimpleNamespace(now=0.0, monotonic=lambda: clock.now), list[Step]()
 
     class SlowToLoad(ToyBackbone):
-        def load(self) -> None:
+        def load_for_encoding(self) -> None:
             clock.now = max(clock.now, 100)
 
         def encode_images(self, batch: torch.Tensor) -> torch.Tensor:
-            self.load()
+            self.load_for_encoding()
             clock.now += len(batch)
             return super().encode_images(batch)
 

@@ -120,8 +120,9 @@ class Features:
     @cached_property
     def _image_cache(self) -> FeatureCache:
         """The same cache, unless this machine computes images in a lower precision."""
-        name = self.backbone.image_fingerprint
-        return self.cache if name == self.backbone.fingerprint else FeatureCache(self.cache.folder, name)
+        if variant := self.backbone.image_variant:
+            return FeatureCache(self.cache.folder, digest(canonical([self.backbone.fingerprint, variant])))
+        return self.cache
 
     def images(self, paths: Sequence[Path]) -> Encoded:
         """Features in the order of the paths. Raises DataError naming a file that cannot be read."""
@@ -170,7 +171,7 @@ class Features:
                 result.add(chunk)
                 self._cached += len(chunk.keys) - len(chunk.fresh) - len(chunk.claimed)
                 if chunk.fresh:
-                    began += _seconds_of(partial(run_to_end, self.backbone.load)) if not result.encodes else 0
+                    began += 0 if result.encodes else self._load()
                     result.fill(run_to_end(partial(self._encode, chunk)))
                     claims.drop(chunk.fresh)
                     result.encodes += len(chunk.fresh)
@@ -179,6 +180,12 @@ class Features:
                     self._resize_chunks(seconds)
                 began = time.monotonic()
         return result
+
+    def _load(self) -> float:
+        """Load the backbone. Returns the seconds for that, which say nothing about the speed of encoding."""
+        began = time.monotonic()
+        run_to_end(self.backbone.load_for_encoding)
+        return time.monotonic() - began
 
     def _resize_chunks(self, seconds: float) -> None:
         """Choose the size of later chunks by how long the last one took."""
@@ -243,12 +250,6 @@ class Features:
         """Features of class names by key. One call encodes all texts, which is faster than one for each class."""
         rows = self.backbone.encode_texts([p.replace("{}", name) for name in names.values() for p in prompts])
         return dict(zip(names, map(_mean_direction, torch.split(rows, len(prompts))), strict=True))
-
-
-def _seconds_of(work: Callable[[], None]) -> float:
-    began = time.monotonic()
-    work()
-    return time.monotonic() - began
 
 
 def _mean_direction(rows: torch.Tensor) -> bytes:

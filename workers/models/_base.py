@@ -42,9 +42,9 @@ class Backbone(Protocol):
         """N texts -> float32 (N, D), CPU, raw."""
 
     @property
-    def image_fingerprint(self) -> str:
-        """The name of its image features in the cache. Differs from `fingerprint` where this machine rounds more."""
-        return self.fingerprint
+    def image_variant(self) -> str:
+        """How this machine's image features differ from those that the fingerprint stands for; mostly empty."""
+        return ""
 
     @property
     def device(self) -> torch.device:
@@ -74,7 +74,7 @@ class Backbone(Protocol):
     def use_cache(self, folder: Path) -> None:
         """Learn of a folder in which it may remember its fingerprint, before that is asked for."""
 
-    def load(self) -> None:
+    def load_for_encoding(self) -> None:
         """Load the weights now, so that the time for it does not count as encoding."""
 
     def check_weights(self) -> None:

@@ -14,7 +14,7 @@ import torch
 from PIL import Image
 from torch import nn
 
-from quorate.schemas.base import canonical, digest
+from quorate.schemas.base import canonical
 from quorate.schemas.errors import ConfigError
 from quorate.workers import device as devices
 from quorate.workers.models import _prompt_embeddings, _siglip
@@ -65,7 +65,7 @@ class Clip(Backbone):
         build(self.checkpoint, SHAPES_ONLY)
         self._tokenizer  # noqa: B018  (loaded here, or refused)
 
-    def load(self) -> None:
+    def load_for_encoding(self) -> None:
         """Build the model. Raises ConfigError."""
         self._model  # noqa: B018
 
@@ -82,9 +82,9 @@ class Clip(Backbone):
         return hashlib.sha256(canonical([weights, found.architecture, found.preprocess, *other])).hexdigest()
 
     @property
-    def image_fingerprint(self) -> str:
-        """The name of its image features in the cache."""
-        return digest(canonical([self.fingerprint, "auto", "bf16"])) if self._uses_autocast else self.fingerprint
+    def image_variant(self) -> str:
+        """`bf16` where `precision: auto` chooses that."""
+        return "bf16" if self._uses_autocast else ""
 
     @property
     def dim(self) -> int:

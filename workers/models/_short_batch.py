@@ -39,9 +39,9 @@ def with_fixed_layout(model: nn.Module) -> nn.Module:
 
 def _attend(layer: nn.MultiheadAttention, query: torch.Tensor, *others: torch.Tensor, **options: Any) -> Any:
     if not layer.batch_first or any(other is not query for other in others):
-        return layer(query, *others, **options)
+        return layer.forward(query, *others, **options)
     x = query.transpose(0, 1).contiguous().transpose(0, 1)  # the layer puts the positions first
-    return layer(x, x, x, **options)
+    return layer.forward(x, x, x, **options)
 
 
 class ShortBatch(TorchDispatchMode):
