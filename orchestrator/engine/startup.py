@@ -120,6 +120,8 @@ class Startup:
         )
         found = self._described(asked)
         later = [*self.tasks.open.values(), *self.tasks.expired.values()]
+        if self.plan.backbone.is_slow:  # a site encodes before it answers this task; the one in its queue is ignored
+            later = [t.model_copy(update={"task_id": f"v0-invite-{t.site}"}) for t in later]
         self.missing = tuple(t.model_copy(update={"started_at": None, "sent": False}) for t in later)
         clients = _training_clients(found.fitting)
         if clients >= max(1, self.plan.experiment.rounds.floor):
