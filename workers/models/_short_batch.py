@@ -37,7 +37,7 @@ def with_fixed_layout(model: nn.Module) -> nn.Module:
     return with_forward(model, nn.MultiheadAttention, _attend)
 
 
-def _attend(layer: nn.MultiheadAttention, query: torch.Tensor, *others: torch.Tensor, **options: Any) -> Any:
+def _attend(layer: nn.MultiheadAttention, query: torch.Tensor, *others: Any, **options: Any) -> Any:
     if not layer.batch_first or any(other is not query for other in others):
         return layer.forward(query, *others, **options)
     x = query.transpose(0, 1).contiguous().transpose(0, 1)  # the layer puts the positions first
