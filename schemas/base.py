@@ -44,6 +44,13 @@ class Frozen(BaseModel):
     model_config = ConfigDict(frozen=True, extra="forbid", allow_inf_nan=False, hide_input_in_errors=True)
 
 
+class Plugin:
+    """Gives a plugin the constructor that keeps its parameters. One that reads them declares `params: Params`."""
+
+    def __init__(self, params: Frozen) -> None:
+        self.params = params
+
+
 class Choice(Frozen):
     """A plugin by name (file stem, or `package.module:Class`), with parameters that the plugin validates."""
 

@@ -4,13 +4,13 @@ from collections.abc import Mapping
 
 import torch
 
-from quorate.schemas.base import Frozen
+from quorate.schemas.base import Frozen, Plugin
 from quorate.schemas.errors import AggregationError
 from quorate.workers.orchestrator_plugins import Aggregator, Fold
 from quorate.workers.tensors import Tensors
 
 
-class Ca2fl(Aggregator):
+class Ca2fl(Plugin, Aggregator):
     """The mean of updates, each minus its client's last one, plus the mean of all clients' last updates.
 
     v = 1/N sum_i h_i + 1/M sum_(i in the version) (delta_i - h_i) over N clients and the M updates of the version; h_i
@@ -39,12 +39,10 @@ class Ca2fl(Aggregator):
     )
     recalls = True
     discounts = False
+    clients = 1
 
     class Params(Frozen):
         """No parameters."""
-
-    def __init__(self, params: Params) -> None:
-        self.params, self.clients = params, 1
 
     def meet(self, sizes: Mapping[str, int]) -> None:
         """Set N, the number of training clients."""

@@ -4,13 +4,13 @@ import torch
 from pydantic import PositiveFloat, PositiveInt
 
 from quorate.orchestrator.aggregators._stacked import StackedAggregator
-from quorate.schemas.base import Frozen
+from quorate.schemas.base import Frozen, Plugin
 from quorate.workers.tensors import Tensors
 
 CENTRE = "centre"
 
 
-class CenteredClipping(StackedAggregator):
+class CenteredClipping(Plugin, StackedAggregator):
     """Clips the updates around the last version's step, averages them, and repeats that around the result.
 
     v <- v + 1/n sum((x_i - v) min(1, tau / |x_i - v|)). The centre v is kept between versions, one per group. Weights
@@ -39,8 +39,7 @@ class CenteredClipping(StackedAggregator):
         tau: PositiveFloat = 1.0
         steps: PositiveInt = 3
 
-    def __init__(self, params: Params) -> None:
-        self.params, self.least = params, 1
+    params: Params
 
     def combine(self, rows: torch.Tensor, weights: torch.Tensor, kept: Tensors) -> torch.Tensor:
         """(n, D), (n) -> (D), which is kept as the next centre, float32."""

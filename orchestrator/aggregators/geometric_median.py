@@ -4,11 +4,11 @@ import torch
 from pydantic import PositiveFloat, PositiveInt
 
 from quorate.orchestrator.aggregators._stacked import StackedAggregator, weighted_mean
-from quorate.schemas.base import Frozen
+from quorate.schemas.base import Frozen, Plugin
 from quorate.workers.tensors import Tensors
 
 
-class GeometricMedian(StackedAggregator):
+class GeometricMedian(Plugin, StackedAggregator):
     """The point with the least weighted sum of distances to the updates, by smoothed Weiszfeld steps (RFA).
 
     v <- sum(b_i x_i) / sum(b_i), b_i = w_i / max(nu, |x_i - v|), starting from the weighted mean. Less than half of the
@@ -43,8 +43,8 @@ class GeometricMedian(StackedAggregator):
         smoothing: PositiveFloat = 1e-5
         tolerance: PositiveFloat = 1e-6
 
-    def __init__(self, params: Params) -> None:
-        self.params, self.least = params, 3
+    params: Params
+    least = 3
 
     def combine(self, rows: torch.Tensor, weights: torch.Tensor, kept: Tensors) -> torch.Tensor:
         """(n, D), (n) -> (D)."""

@@ -2,13 +2,13 @@
 
 import torch
 
-from quorate.schemas.base import Frozen
+from quorate.schemas.base import Frozen, Plugin
 from quorate.schemas.errors import AggregationError
 from quorate.workers.orchestrator_plugins import Aggregator, Fold
 from quorate.workers.tensors import Tensors
 
 
-class Mean(Aggregator):
+class Mean(Plugin, Aggregator):
     """Weighted mean of the updates, each discounted by its staleness.
 
     step = sum(w_i s_i delta_i) / sum(w_i). The discount s_i is in the numerator only, so that it does not cancel: a
@@ -18,9 +18,6 @@ class Mean(Aggregator):
 
     class Params(Frozen):
         """No parameters."""
-
-    def __init__(self, params: Params) -> None:
-        self.params = params
 
     def fold(self, kept: Tensors | None = None) -> "MeanFold":
         """An empty sum."""

@@ -9,7 +9,7 @@ import torch
 from numpy.typing import NDArray
 from pydantic import Field
 
-from quorate.schemas.base import Frozen
+from quorate.schemas.base import Frozen, Plugin
 from quorate.schemas.errors import CodecError
 from quorate.workers.codecs._bits import bits, numbers
 from quorate.workers.tensors import Tensors, check_dtypes
@@ -23,7 +23,7 @@ GROUPS, HEAD = 64, 104  # the largest number of groups, and the bits of each for
 Plan = tuple[tuple[int, int], ...]  # (count, code length) of each group, the largest numbers first
 
 
-class Cvlc:
+class Cvlc(Plugin):
     """The largest numbers of an update, within `bits` bits per number of the model. Later updates send the rest.
 
     The numbers are ranked by magnitude and fill `groups` packets of equally many bits; each takes the bits of its code
@@ -60,8 +60,7 @@ class Cvlc:
         groups: int = Field(10, ge=1, le=GROUPS)
         length: Literal[4, 6, 8, 10, 12, 16, 32] | None = None
 
-    def __init__(self, params: Params) -> None:
-        self.params = params
+    params: Params
 
     def encode(self, tensors: Tensors, generator: torch.Generator) -> Tensors:
         """The packed tensors; small tensors unchanged. Raises CodecError for a number that is not finite.

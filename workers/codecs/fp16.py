@@ -2,14 +2,14 @@
 
 import torch
 
-from quorate.schemas.base import Frozen
+from quorate.schemas.base import Frozen, Plugin
 from quorate.workers.tensors import Tensors, check_dtypes
 
 LARGEST = torch.finfo(torch.float16).max
 """65504. Larger numbers are clipped; error feedback sends the rest with the next update."""
 
 
-class Fp16:
+class Fp16(Plugin):
     """float16: 2 bytes per number, relative error at most 2^-11, absolute error below 2^-24 near zero."""
 
     when = "Nearly always: it halves the bytes of `raw`."
@@ -19,9 +19,6 @@ class Fp16:
 
     class Params(Frozen):
         """No parameters."""
-
-    def __init__(self, params: Params) -> None:
-        self.params = params
 
     def encode(self, tensors: Tensors, generator: torch.Generator) -> Tensors:
         """Each tensor in half precision. nan and infinity stay, so that the update is rejected."""

@@ -2,7 +2,7 @@
 
 import torch
 
-from quorate.schemas.base import Frozen
+from quorate.schemas.base import Frozen, Plugin
 from quorate.schemas.errors import CodecError
 from quorate.workers.tensors import Tensors, check_dtypes
 
@@ -12,7 +12,7 @@ LEVELS = 127
 CODES, SCALE = "codes/", "scale/"
 
 
-class Int8:
+class Int8(Plugin):
     """int8 with one scale per tensor, max|x| / 127: 1 byte per number, and an error of at most half the scale.
 
     Rounding is deterministic. The client keeps the errors and adds them to its next update (error feedback), so nothing
@@ -28,9 +28,6 @@ class Int8:
 
     class Params(Frozen):
         """No parameters."""
-
-    def __init__(self, params: Params) -> None:
-        self.params = params
 
     def encode(self, tensors: Tensors, generator: torch.Generator) -> Tensors:
         """For each tensor `codes/<name>`, int8, and `scale/<name>`, float32: nan if the tensor is not finite."""

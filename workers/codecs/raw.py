@@ -2,11 +2,11 @@
 
 import torch
 
-from quorate.schemas.base import Frozen
+from quorate.schemas.base import Frozen, Plugin
 from quorate.workers.tensors import Tensors, check_dtypes
 
 
-class Raw:
+class Raw(Plugin):
     """float32, unchanged: 4 bytes per number."""
 
     when = "The numbers must arrive exactly, like those of `ridge`, or traffic costs nothing."
@@ -16,9 +16,6 @@ class Raw:
 
     class Params(Frozen):
         """No parameters."""
-
-    def __init__(self, params: Params) -> None:
-        self.params = params
 
     def encode(self, tensors: Tensors, generator: torch.Generator) -> Tensors:
         """The tensors themselves."""

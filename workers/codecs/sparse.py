@@ -5,14 +5,14 @@ import math
 import numpy as np
 import torch
 
-from quorate.schemas.base import Frozen
+from quorate.schemas.base import Frozen, Plugin
 from quorate.schemas.errors import CodecError
 from quorate.workers.tensors import Tensors, check_dtypes
 
 MASK, SHAPE, VALUES = "mask/", "shape/", "values/"
 
 
-class Sparse:
+class Sparse(Plugin):
     """float32 for each number that is not zero, and one bit for every number that says whether it is."""
 
     when = "The method sends many zeros, as `pfedmac` does with `sent` below 1."
@@ -22,9 +22,6 @@ class Sparse:
 
     class Params(Frozen):
         """No parameters."""
-
-    def __init__(self, params: Params) -> None:
-        self.params = params
 
     def encode(self, tensors: Tensors, generator: torch.Generator) -> Tensors:
         """For each tensor `mask/<name>` and `shape/<name>`, as bytes in int8, and `values/<name>`, float32."""

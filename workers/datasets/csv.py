@@ -6,14 +6,14 @@ from typing import Annotated, Self
 from pydantic import AfterValidator, Field, model_validator
 
 from quorate.infra.formats.text_encoding import text_encoding
-from quorate.schemas.base import Frozen, Label
+from quorate.schemas.base import Frozen, Label, Plugin
 from quorate.workers.data.image_tables import TARGETS, Column, index_images, read_table
 from quorate.workers.data.images import Images, OnUnreadable
 from quorate.workers.data.layouts import check_layout, with_split
 from quorate.workers.data.path_patterns import PathPattern, Pattern
 
 
-class Csv:
+class Csv(Plugin):
     """Image files listed in a table with columns `path` and `label`, and optionally `domain`, `client` and `split`.
 
     The table is a CSV file or a workbook. `client` names the owner of an image and replaces a partition; `split` says
@@ -66,8 +66,7 @@ class Csv:
             check_layout(self.layout)
             return self
 
-    def __init__(self, params: Params) -> None:
-        self.params = params
+    params: Params
 
     def images(self, cache: Path) -> Images:
         """All images that the file lists. Raises DataError, naming the row."""

@@ -5,14 +5,14 @@ from typing import Self
 
 from pydantic import model_validator
 
-from quorate.schemas.base import Frozen, Label
+from quorate.schemas.base import Frozen, Label, Plugin
 from quorate.workers.data.image_folders import Expected, read_folders
 from quorate.workers.data.images import Images, OnUnreadable
 from quorate.workers.data.layouts import check_layout
 from quorate.workers.data.path_patterns import PathPattern, Pattern
 
 
-class Folder:
+class Folder(Plugin):
     """Image files in `<root>/<domain>/<class>/<file>`, in `<root>/<class>/<file>`, or in any `layout`.
 
     Folders called train, val and test are kept as the split.
@@ -50,8 +50,7 @@ class Folder:
                 raise ValueError('split_lists needs {split} and no other field, as in "*_{split}.txt"')
             return self
 
-    def __init__(self, params: Params) -> None:
-        self.params = params
+    params: Params
 
     def images(self, cache: Path) -> Images:
         """All images under root. Raises DataError."""

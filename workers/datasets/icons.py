@@ -10,7 +10,7 @@ from pathlib import Path
 import numpy as np
 
 from quorate.infra.files import whole_folder, write_whole
-from quorate.schemas.base import Frozen, digest
+from quorate.schemas.base import Frozen, Plugin, digest
 from quorate.schemas.errors import DataError
 from quorate.workers.data.images import Images, ListedImage, build_images
 from quorate.workers.data.train_test_split import PARTS, grouped
@@ -18,7 +18,7 @@ from quorate.workers.data.train_test_split import PARTS, grouped
 PACKED = Path(__file__).with_suffix(".zip")
 
 
-class Icons:
+class Icons(Plugin):
     """Things as design teams have drawn them, in the domains outline, solid and emoji; 64 x 64 pixels.
 
     77 classes. Each team is a client. The split keeps variants of one drawing together.
@@ -30,8 +30,7 @@ class Icons:
 
         by_team: bool = True
 
-    def __init__(self, params: Params) -> None:
-        self.params = params
+    params: Params
 
     def images(self, cache: Path) -> Images:
         """The files `<cache>/icons/<key>/<domain>/<class>/<team>_<drawing>_<icon>.png`. Raises DataError."""

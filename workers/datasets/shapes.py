@@ -4,13 +4,13 @@ from pathlib import Path
 
 from pydantic import Field
 
-from quorate.schemas.base import Frozen, canonical, digest
+from quorate.schemas.base import Frozen, Plugin, canonical, digest
 from quorate.schemas.errors import DataError
 from quorate.workers.data.images import Images, read_folder
 from quorate.workers.data.shapes import generator
 
 
-class Shapes:
+class Shapes(Plugin):
     """Twelve classes in the domains photo, painting, cartoon and sketch, drawn once per machine, 64 x 64 pixels."""
 
     class Params(Frozen):
@@ -19,8 +19,7 @@ class Shapes:
         per_class: int = Field(40, ge=3, le=generator.MAX_PER_CLASS)
         seed: int = Field(0, ge=0, lt=2**63)
 
-    def __init__(self, params: Params) -> None:
-        self.params = params
+    params: Params
 
     def images(self, cache: Path) -> Images:
         """The files `<cache>/shapes/<key>/<domain>/<class>/<nnnn>.png`, drawn if they do not exist yet.

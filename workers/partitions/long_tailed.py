@@ -3,13 +3,13 @@
 import numpy as np
 from pydantic import Field, PositiveFloat, PositiveInt
 
-from quorate.schemas.base import Frozen
+from quorate.schemas.base import Frozen, Plugin
 from quorate.schemas.errors import DataError
 from quorate.workers.data.images import Images, Indices
 from quorate.workers.partitions._shares import deal_classes
 
 
-class LongTailed:
+class LongTailed(Plugin):
     """Leave out ever more images from one class to the next, and divide the others like `dirichlet`: `client-0`, ...
 
     The order of the classes is random. Of K classes, the one of rank r from 0 keeps the share imbalance^(-r / (K - 1))
@@ -26,8 +26,7 @@ class LongTailed:
         alpha: PositiveFloat = 0.5
         imbalance: float = Field(50.0, ge=1)
 
-    def __init__(self, params: Params) -> None:
-        self.params = params
+    params: Params
 
     def split(self, images: Images, generator: np.random.Generator) -> dict[str, Indices]:
         """Thin the classes out, and draw shares of each. Raises DataError if fewer images than clients are left."""

@@ -5,11 +5,11 @@ from random import Random
 
 from pydantic import Field
 
-from quorate.schemas.base import Frozen
+from quorate.schemas.base import Frozen, Plugin
 from quorate.workers.orchestrator_plugins import Latency
 
 
-class Lognormal(Latency):
+class Lognormal(Plugin, Latency):
     """Clients differ in speed by a lognormal distribution, and each varies a little from task to task.
 
     seconds = median_s * exp(sigma * z + jitter * e), z ~ N(0, 1) drawn once per client, e ~ N(0, 1) once per task.
@@ -22,8 +22,7 @@ class Lognormal(Latency):
         sigma: float = Field(default=1.0, ge=0, le=5)
         jitter: float = Field(default=0.3, ge=0, le=5)
 
-    def __init__(self, params: Params) -> None:
-        self.params = params
+    params: Params
 
     def seconds(self, client: str, base: int, owner: Random, task: Random) -> float:
         """Seconds until the answer; `owner` draws the client's speed, `task` the variation.

@@ -2,18 +2,15 @@
 
 from random import Random
 
-from quorate.schemas.base import Frozen
+from quorate.schemas.base import Frozen, Plugin
 from quorate.workers.orchestrator_plugins import Latency
 
 
-class NoLatency(Latency):
+class NoLatency(Plugin, Latency):
     """Every client answers at once."""
 
     class Params(Frozen):
         """No parameters."""
-
-    def __init__(self, params: Params) -> None:
-        self.params = params
 
     def seconds(self, client: str, base: int, owner: Random, task: Random) -> float:
         """0 s."""
