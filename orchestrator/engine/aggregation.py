@@ -4,7 +4,7 @@ Arithmetic only: decides neither when a round closes nor what it counts, and sto
 """
 
 from collections.abc import Mapping
-from dataclasses import replace
+from dataclasses import dataclass, replace
 
 from quorate.orchestrator.engine.admission import Admission
 from quorate.orchestrator.engine.protected_rounds import ProtectedRounds
@@ -20,19 +20,18 @@ from quorate.workers.tensors import Tensors, is_finite, keep_freed_memory
 from quorate.workers.training import one_thread
 
 
+@dataclass(eq=False)
 class Aggregation:
     """Runs the aggregator and the method's merge."""
 
-    def __init__(
-        self,
-        plan: Plan,
-        commits: Commits,
-        state: RunState,
-        admission: Admission,
-        protected: ProtectedRounds | None = None,
-    ) -> None:
-        self.plan, self.commits, self.state, self.admission = plan, commits, state, admission
-        self.spec, self.protected = plan.experiment.rounds, protected
+    plan: Plan
+    commits: Commits
+    state: RunState
+    admission: Admission
+    protected: ProtectedRounds | None = None
+
+    def __post_init__(self) -> None:
+        self.spec = self.plan.experiment.rounds
         keep_freed_memory()
 
     @one_thread()

@@ -4,6 +4,7 @@ A replay applies the stored decisions through the same method, and sends nothing
 """
 
 from collections.abc import Callable, Iterable
+from dataclasses import dataclass
 
 from quorate.infra.runtime import Runtime
 from quorate.orchestrator.engine.events import (
@@ -41,27 +42,24 @@ from quorate.schemas.run_records import OpenTask
 from quorate.workers.method import State
 
 
+@dataclass(eq=False)
 class DecisionLog:
     """The decisions of one run.
 
     instant: tasks run as soon as they are sent, in this process. after_commit: called when a version was committed.
     """
 
-    def __init__(
-        self,
-        runtime: Runtime,
-        state: RunState,
-        publisher: Publisher,
-        versions: Versions,
-        refinement: Refinement,
-        *,
-        protected: ProtectedRounds | None,
-        instant: bool,
-        after_commit: Callable[[], None],
-    ) -> None:
-        self.runtime, self.state, self.publisher = runtime, state, publisher
-        self.versions, self.refinement, self.protected = versions, refinement, protected
-        self.plan, self.instant, self.after_commit = versions.plan, instant, after_commit
+    runtime: Runtime
+    state: RunState
+    publisher: Publisher
+    versions: Versions
+    refinement: Refinement
+    protected: ProtectedRounds | None
+    instant: bool
+    after_commit: Callable[[], None]
+
+    def __post_init__(self) -> None:
+        self.plan = self.versions.plan
 
     # --- deciding
 
@@ -194,9 +192,7 @@ class DecisionLog:
         state, group = self.state, decision.group
         if decision.number > state.rounds[group].retries:
             state.retry(at, group)
-            self.state.journal.record(
-                "retried", at, state.version, accepted=state.progress(group).accepted, group=group
-            )
+            state.journal.record("retried", at, state.version, accepted=state.progress(group).accepted, group=group)
 
     def _join(self, decision: Joined, at: float) -> None:
         state = self.state
