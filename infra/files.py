@@ -54,8 +54,11 @@ def whole_folder(path: Path) -> Iterator[Path]:
     building = path.absolute().parent / f".{path.name}-{secrets.token_hex(6)}"
     try:
         building.mkdir(parents=True)
+    except OSError as e:
+        raise OSError(e.errno, e.strerror, str(path)) from e  # users do not know the temporary name
+    try:
         yield building
-        os.rename(building, path)
+        building.rename(path)
     finally:
         shutil.rmtree(building, ignore_errors=True)
 

@@ -3,8 +3,6 @@
 Loading this module must not load torch: commands that only look at runs have to be quick.
 """
 
-import shutil
-import tempfile
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
@@ -114,18 +112,9 @@ def atomic_folder(target: Path) -> Iterator[Path]:
 
     Raises OSError.
     """
-    target.parent.mkdir(parents=True, exist_ok=True)
-    try:
-        part = Path(tempfile.mkdtemp(prefix=f".{target.name}.", dir=target.parent))
-    except OSError as e:
-        raise OSError(e.errno, e.strerror, str(target)) from e
-    try:
+    with files.whole_folder(target) as part:
         yield part
         part.chmod(0o755)
-        part.rename(target)
-    except BaseException:
-        shutil.rmtree(part, ignore_errors=True)
-        raise
 
 
 def adapter_file(
