@@ -1,7 +1,7 @@
 """Finds the model that a command was asked for: that of the run, of a group, or of one client."""
 
 import contextlib
-from collections.abc import Collection, Sequence
+from collections.abc import Collection
 from pathlib import Path
 
 from pydantic import ValidationError
@@ -9,6 +9,7 @@ from pydantic import ValidationError
 from quorate.infra import files, settings
 from quorate.infra.blobs import BlobStore, verified
 from quorate.infra.runtime import connect_blobs
+from quorate.orchestrator.formatting import listed
 from quorate.orchestrator.storage import personal_models, run_folder
 from quorate.orchestrator.storage.commits import Commits
 from quorate.orchestrator.storage.journal import read_journal
@@ -81,7 +82,8 @@ def _check_client(adapter: Adapter, events: list[Event], client: str) -> None:
         hint = f"name the whole folder of run {adapter.facts.run}, with its journal"
         raise ConfigError(f"the adapter file alone does not lead to the model of {client}", hint=hint)
     if client not in clients:
-        raise ConfigError(f"run {adapter.facts.run} has no client {client}", hint=f"there are {_some(clients)}")
+        hint = f"there are {listed(clients, MOST_NAMED)}"
+        raise ConfigError(f"run {adapter.facts.run} has no client {client}", hint=hint)
 
 
 def _in_folder(folder: Path, model: BlobRef) -> Tensors:
@@ -133,7 +135,7 @@ def _stored_group(adapter: Adapter, events: list[Event], client: str) -> str:
         commits = Commits(adapter.facts.run, connect_blobs(settings.read(), warn_once))
         if (commit := commits.last()) and commits.journal() == events:
             return home(client, commit.assignment, groups)
-    hint = f"set QUORATE_BLOBS to the store of the run, or name a --group: {_some(groups)}"
+    hint = f"set QUORATE_BLOBS to the store of the run, or name a --group: {listed(groups, MOST_NAMED)}"
     raise ConfigError(f"this adapter of an earlier release does not name the group of {client}", hint=hint)
 
 
@@ -162,11 +164,6 @@ def _on_its_backbone(adapter: Adapter) -> Adapter:
         raise ConfigError("the adapter is for another backbone than its run, and does not say for which") from None
     changes = {"backbone": with_fit(backbone or facts.backbone, facts.fit), "backbone_fingerprint": own}
     return Adapter(facts.model_copy(update=changes), adapter.tensors)
-
-
-def _some(clients: Sequence[str]) -> str:
-    more = f" and {len(clients) - MOST_NAMED} more" if len(clients) > MOST_NAMED else ""
-    return ", ".join(clients[:MOST_NAMED]) + more
 
 
 def has_personal_models(method: str, plugins: Collection[str] | None = None) -> bool:

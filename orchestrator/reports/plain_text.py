@@ -8,7 +8,7 @@ from pathlib import Path
 from rich.console import Console
 from rich.table import Table
 
-from quorate.orchestrator.formatting import ago, counted, percent, plain, print_lines, share, size, table
+from quorate.orchestrator.formatting import ago, counted, listed, percent, plain, print_lines, share, size, table
 from quorate.orchestrator.reports.verdict import points, verdicts
 from quorate.schemas.benefit import Benefit, Gain
 from quorate.schemas.class_scores import Scores, ranking_scores, weakest_first
@@ -182,9 +182,8 @@ def closing_lines(report: Report) -> str:
         for who, (before, after) in pairs.items()
         if before is not None and after is not None
     ]
-    more = f", and {len(changes) - MOST_CHANGES} more" if len(changes) > MOST_CHANGES else ""
     texts = " --text TEXT --text TEXT" if report.objective == "captions" else ""
-    said = f"accuracy from zero-shot to version {report.version}: {', '.join(changes[:MOST_CHANGES])}{more}"
+    said = f"accuracy from zero-shot to version {report.version}: {listed(changes, MOST_CHANGES)}"
     client = " --client NAME" if report.benefit and report.benefit.mean.personal is not None else ""
     then = f"next: quorate predict {report.run} IMAGES{texts}{client}, or quorate report {report.run} --html"
     return "\n".join([*([said] if changes else []), *verdicts(report), then])
