@@ -9,7 +9,7 @@ import numpy as np
 from numpy.typing import NDArray
 from PIL import Image
 
-from quorate.infra.files import whole_folder
+from quorate.infra.files import os_errors, whole_folder
 from quorate.schemas.base import digest
 from quorate.schemas.errors import DataError
 from quorate.workers.data.shapes.styles import PAINTERS
@@ -39,14 +39,11 @@ def write(out: Path, per_class: int, seed: int) -> int:
         raise DataError(f"per_class {per_class} is not between 1 and {MAX_PER_CLASS}")
     if out.is_dir() and any(out.iterdir()):
         raise DataError(f"{out} is not empty", hint="name a new folder")
-    try:
-        with whole_folder(out) as building:
-            for style in PAINTERS:
-                for thing in THINGS:
-                    folder = building / style / thing
-                    folder.mkdir(parents=True)
-                    for number in range(per_class):
-                        Image.fromarray(image(seed, style, thing, number)).save(folder / f"{number:04d}.png")
-    except OSError as e:
-        raise DataError(f"cannot write images to {out}: {e.strerror}") from e
+    with os_errors(DataError, f"cannot write images to {out}"), whole_folder(out) as building:
+        for style in PAINTERS:
+            for thing in THINGS:
+                folder = building / style / thing
+                folder.mkdir(parents=True)
+                for number in range(per_class):
+                    Image.fromarray(image(seed, style, thing, number)).save(folder / f"{number:04d}.png")
     return per_class * len(THINGS) * len(PAINTERS)
