@@ -37,7 +37,7 @@ Part = Callable[[Subject], Iterable[Row]]
 
 ON_CPU: dict[str, Part] = {
     "predict": lambda s: runs.prediction(s.clip, s.backbone, s.images, s.paths[0], 9),
-    "texts": lambda s: chain(*(encoding.class_texts(s.clip, count, 7) for count in (2, 10))),
+    "texts": lambda s: chain(*(encoding.class_texts(s.clip, count, 11) for count in (2, 10))),
     "small": lambda s: encoding.files(s.clip, s.paths[:3], 5, runtimes=False),
     "files": lambda s: encoding.files(s.clip, s.paths[:8], 3, runtimes=True),
     "fresh": lambda s: encoding.files_in_new_process(s.clip, s.backbone, s.paths[:160]),

@@ -1,7 +1,6 @@
-"""What makes a frozen tower faster: short batches, packed weights, and bf16 with `precision: auto`."""
+"""What makes a frozen tower faster: batches of any size, packed weights, and bf16 with `precision: auto`."""
 
 import json
-from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
@@ -14,11 +13,12 @@ from torch.utils._python_dispatch import TorchDispatchMode
 
 from quorate.workers import device
 from quorate.workers.data.features import Features
-from quorate.workers.models import _packed, _short_batch
+from quorate.workers.models import _any_batch, _packed
 from quorate.workers.models._packed import packed
 from quorate.workers.models._reproducible import encode
 from quorate.workers.models.open_clip import OpenClip
 from quorate.workers.tensors import generator
+from quorate.workers.training import one_thread
 from tests.support.toys import paint
 
 TEXT = {"context_length": 20, "vocab_size": 49408, "width": 32, "heads": 2, "layers": 2}
@@ -51,12 +51,13 @@ def test_few_rows_have_the_bits_of_a_full_batch(tmp_path: Path, vision: str) -> 
     for start in (3, 2, 1, 3, 2, 1):  # the first time, each shape is compared
         assert torch.equal(backbone.encode_images(PIXELS[start:]), images[start:])
         assert torch.equal(backbone.encode_texts(texts[start:]), features[start:])
+    assert torch.equal(backbone.encode_texts([*texts, *texts, "boat"]), features[[0, 1, 2, 3, 0, 1, 2, 3, 3]])
 
 
 class Kernels(TorchDispatchMode):
-    """Notes the rows of each product. error: what it adds to the result, by their number."""
+    """Notes the rows of each product. error: what it adds to the result for each row."""
 
-    def __init__(self, error: Callable[[int], float]) -> None:
+    def __init__(self, error: float) -> None:
         super().__init__()
         self.error, self.rows = error, list[int]()
 
@@ -64,29 +65,33 @@ class Kernels(TorchDispatchMode):
         if func is not torch.ops.aten.mm.default:
             return func(*args, **(kwargs or {}))
         self.rows.append(len(args[0]))
-        return torch.stack([(row[:, None] * args[1]).sum(dim=0) for row in args[0]]) + self.error(len(args[0]))
+        return torch.stack([(row[:, None] * args[1]).sum(dim=0) for row in args[0]]) + self.error * len(args[0])
 
 
-@pytest.mark.parametrize(("error", "later"), [(lambda _: 0.0, 1), (lambda rows: rows / 1000, 4)])
-def test_a_product_is_padded_only_if_its_kernel_rounds_differently(
-    monkeypatch: pytest.MonkeyPatch, error: Callable[[int], float], later: int
+@pytest.mark.parametrize(
+    ("count", "error", "rows"),
+    [(1, 0, [1, 4, 1]), (1, 0.001, [1, 4, 4, 4]), (6, 0, [6, 4, 6]), (6, 0.001, [6, 4, 4, 4, 4, 4])],
+)
+def test_a_product_gets_the_fixed_size_only_if_its_kernel_rounds_differently(
+    monkeypatch: pytest.MonkeyPatch, count: int, error: float, rows: list[int]
 ) -> None:
-    monkeypatch.setattr(_short_batch, "_ROUNDS_ALIKE", {})
-    x, weight = torch.randn(2, 4, 4, generator=generator(0))
+    monkeypatch.setattr(_any_batch, "_ROUNDS_ALIKE", {})
+    x, weight = torch.randn(12, 4, generator=generator(0)).split(8)
     with Kernels(error) as kernels:
-        expected = (x @ weight)[:1]
+        expected = torch.cat([x[:4] @ weight, x[4:] @ weight])[:count]
         for _ in range(2):
-            with _short_batch.ShortBatch(1, 4):
-                assert torch.equal(x[:1] @ weight, expected)
-    assert kernels.rows == [4, 4, 1, later]
+            with _any_batch.AnyBatch(count, 4):
+                assert torch.equal(x[:count] @ weight, expected)
+    assert kernels.rows[2:] == rows
 
 
-@pytest.mark.parametrize(("short", "sizes"), [(True, [4, 1]), (False, [4, 4])])
-def test_only_a_known_tower_gets_a_short_batch(short: bool, sizes: list[int]) -> None:
+@pytest.mark.parametrize(("up_to", "sizes"), [(0, [4, 4]), (4, [4, 1]), (32, [5])])
+def test_only_a_known_tower_gets_other_batches(up_to: int, sizes: list[int]) -> None:
     seen: list[int] = []
-    encode(lambda rows: seen.append(len(rows)) or rows, torch.ones(5, 2), device.CPU, 2, 4, short=short)
+    with one_thread():
+        encode(lambda rows: seen.append(len(rows)) or rows, torch.ones(5, 2), device.CPU, 2, 4, up_to=up_to)
     assert sorted(seen, reverse=True) == sizes
-    assert _short_batch.is_known(VISION["B/32"]) and not _short_batch.is_known({"timm_model_name": "convnext_base"})
+    assert _any_batch.is_known(VISION["B/32"]) and not _any_batch.is_known({"timm_model_name": "convnext_base"})
 
 
 @pytest.mark.parametrize("lacks", ["nothing", "operations", "memory"])

@@ -18,12 +18,12 @@ from quorate.schemas.base import canonical
 from quorate.schemas.errors import ConfigError
 from quorate.workers import device as devices
 from quorate.workers.models import _prompt_embeddings, _siglip
+from quorate.workers.models._any_batch import is_known, with_fixed_layout
 from quorate.workers.models._base import Backbone
 from quorate.workers.models._build import SHAPES_ONLY, Checkpoint, Precision, build, library
 from quorate.workers.models._module_copies import replaced
 from quorate.workers.models._packed import packed
 from quorate.workers.models._reproducible import BATCH, batch_size, deterministic, encode
-from quorate.workers.models._short_batch import is_known, with_fixed_layout
 from quorate.workers.models._weights import inspect, one_line
 from quorate.workers.models._weights_hash import weights_hash
 from quorate.workers.pixels.image_transform import ImageTransform
@@ -121,16 +121,17 @@ class Clip(Backbone):
                 features: torch.Tensor = model.encode_image(rows.to(dtype))
             return features
 
-        size, short = self.checkpoint.cpu_image_batch, self._allows_short_batch("vision_cfg")
-        return encode(tower, batch, self.device, self.dim, size, short=short)
+        size = self.checkpoint.cpu_image_batch
+        up_to = size if self._allows_any_batch("vision_cfg") else 0
+        return encode(tower, batch, self.device, self.dim, size, up_to=up_to)
 
     def encode_texts(self, texts: Sequence[str]) -> torch.Tensor:
         """Features of N texts: float32 (N, D) on CPU, raw, not normalised. Longer texts than the context are cut."""
         if not texts:
             return torch.zeros(0, self.dim)
-        short, tokens = self._allows_short_batch("text_cfg"), self._tokenizer(list(texts))
-        model: Any = with_fixed_layout(self._model) if short else self._model
-        return encode(model.encode_text, tokens, self.device, self.dim, self.checkpoint.cpu_batch, short=short)
+        tower, tokens = self._text_encoder.encode_text, self._tokenizer(list(texts))
+        up_to = BATCH if self._allows_any_batch("text_cfg") else 0
+        return encode(tower, tokens, self.device, self.dim, self.checkpoint.cpu_batch, up_to=up_to)
 
     def overlong(self, texts: Sequence[str]) -> list[str]:
         """The texts that are too long for the text tower to read to the end. Builds no model. Raises ConfigError."""
@@ -184,10 +185,14 @@ class Clip(Backbone):
         if self.image_batch == 1 and self.checkpoint.precision == "fp32":
             dtype = torch.bfloat16 if self._uses_autocast else torch.float32
             return replaced(self._model, {"visual": packed(self._model.visual, dtype)})
-        return with_fixed_layout(self._model) if self._allows_short_batch("vision_cfg") else self._model
+        return with_fixed_layout(self._model) if self._allows_any_batch("vision_cfg") else self._model
 
-    def _allows_short_batch(self, tower: str) -> bool:
-        """Whether the last batch of a tower is computed without padding. tower: the name of its config."""
+    @cached_property
+    def _text_encoder(self) -> Any:
+        return with_fixed_layout(self._model) if self._allows_any_batch("text_cfg") else self._model
+
+    def _allows_any_batch(self, tower: str) -> bool:
+        """Whether a tower is computed as an AnyBatch, without padding. tower: the name of its config."""
         found = self.checkpoint
         is_slow_here = found.cpu_batch < BATCH and self.device == devices.CPU
         return is_slow_here and found.precision == "fp32" and is_known(found.architecture[tower])

@@ -7,7 +7,7 @@ from threading import Lock
 
 import torch
 
-from quorate.workers.models._short_batch import ShortBatch
+from quorate.workers.models._any_batch import AnyBatch
 from quorate.workers.standard_settings import exact_arithmetic
 
 _THREAD_SETTING = Lock()
@@ -37,23 +37,24 @@ def encode(
     dim: int,
     cpu_batch: int = BATCH,
     *,
-    short: bool = False,
+    up_to: int = 0,
 ) -> torch.Tensor:
     """The output of a tower for N rows, float32 (N, dim) on CPU. The rows are computed in batches of a fixed size.
 
     Each batch runs on one thread, because dividing it among threads would change its bits. The process's torch threads
-    compute different batches instead. short: compute the last batch as a ShortBatch, and do not pad it.
+    compute different batches instead. up_to: for a tower that allows AnyBatch, the most rows in a batch.
     """
     size = batch_size(device, cpu_batch)
 
     def run(rows: torch.Tensor) -> torch.Tensor:
-        rows = rows if short else _padded(rows, size)
-        with torch.no_grad(), ShortBatch(len(rows), size) if len(rows) < size else nullcontext():
+        rows = rows if up_to else _padded(rows, size)
+        with torch.no_grad(), AnyBatch(len(rows), size) if len(rows) != size else nullcontext():
             return tower(_on(device, rows)).float().cpu()
 
-    batches = list(torch.split(batch, size)) if len(batch) else []
     with deterministic() as threads:
         parallel = PARALLEL.get(device.type, threads)
+        length = up_to if up_to and parallel == 1 else size  # two threads must not be in an AnyBatch at the same time
+        batches = list(torch.split(batch, length)) if len(batch) else []
         found = _run_all(run, batches, parallel) or _run_all(run, batches, 1)
     return torch.cat(found)[: len(batch)] if found else torch.zeros(0, dim)
 

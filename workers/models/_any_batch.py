@@ -1,11 +1,11 @@
-"""Gives the rows of a short batch the bits that they have in a full one, without computing a full one.
+"""Gives the rows of any batch the bits that they have in one of the fixed size, without computing batches of that size.
 
 Matrix products and convolutions choose their kernels by shape, and those round differently. Most shapes turn out to
-round alike. So each shape is compared once with its padded form, and is padded from then on only if the bits differ.
+round alike. So each shape is compared once with the fixed one, and is padded or divided only if the bits differ.
 """
 
-from collections.abc import Callable, Mapping, Sequence
-from typing import Any
+from collections.abc import Mapping, Sequence
+from typing import Any, cast
 
 import torch
 from torch import nn
@@ -15,9 +15,10 @@ from quorate.workers.models._module_copies import with_forward
 
 _aten = torch.ops.aten
 
-BATCHED_ARGUMENT: dict[object, int] = {
-    _aten.mm: 0, _aten.addmm: 1, _aten.convolution: 0, _aten._native_multi_head_attention: 0,
-}  # fmt: skip
+ATTENTION = _aten._native_multi_head_attention
+"""It also returns the weights of the attention, which open_clip does not ask for."""
+
+BATCHED_ARGUMENT: dict[object, int] = {_aten.mm: 0, _aten.addmm: 1, _aten.convolution: 0, ATTENTION: 0}
 """For each such operation, the argument whose first dimension grows with the batch."""
 
 OTHER_TOWERS = ("timm_model_name", "hf_model_name", "attentional_pool", "embed_cls")
@@ -44,7 +45,7 @@ def _attend(layer: nn.MultiheadAttention, query: torch.Tensor, *others: Any, **o
     return layer.forward(x, x, x, **options)
 
 
-class ShortBatch(TorchDispatchMode):
+class AnyBatch(TorchDispatchMode):
     """In this context and this thread, a CPU computes a batch of `count` rows as it would one of `size`."""
 
     def __init__(self, count: int, size: int) -> None:
@@ -57,18 +58,23 @@ class ShortBatch(TorchDispatchMode):
         options, batched = kwargs or {}, BATCHED_ARGUMENT.get(func.overloadpacket)
         if batched is None:
             return func(*args, **options)
-        call = repr([func, self._count, self._size, *map(_description, args)])
-        if _ROUNDS_ALIKE.get(call):
-            return func(*args, **options)
-        result = self._in_full_batch(lambda *all_: func(*all_, **options), args, args[batched])
-        if call not in _ROUNDS_ALIKE:
-            _ROUNDS_ALIKE[call] = _shows_same_rounding(result, func(*args, **options))
-        return result
+        x, call = args[batched], repr([func, self._count, self._size, *map(_description, args)])
+        rows = len(x) * self._size // self._count
 
-    def _in_full_batch(self, func: Callable[..., Any], args: Sequence[Any], x: torch.Tensor) -> Any:
-        full = _padded_like(x, len(x) * self._size // self._count)
-        result = func(*(full if arg is x else arg for arg in args))
-        return (result[0][: len(x)], *result[1:]) if type(result) is tuple else result[: len(x)]
+        def compute(part: torch.Tensor) -> torch.Tensor:
+            result = func(*(part if arg is x else arg for arg in args), **options)
+            return cast(torch.Tensor, result[0] if func.overloadpacket is ATTENTION else result)
+
+        def in_fixed_size(part: torch.Tensor) -> torch.Tensor:
+            return compute(_padded_like(part, rows))[: len(part)]
+
+        is_alike = _ROUNDS_ALIKE.get(call)
+        result = x if is_alike is False else compute(x)
+        if is_alike is None:
+            is_alike = _ROUNDS_ALIKE[call] = _shows_same_rounding(in_fixed_size(x[-rows:]), result[-rows:])
+        if not is_alike:
+            result = torch.cat([in_fixed_size(part) for part in x.split(rows)])
+        return (result, None) if func.overloadpacket is ATTENTION else result
 
 
 def _padded_like(x: torch.Tensor, rows: int) -> torch.Tensor:
@@ -83,8 +89,6 @@ def _description(argument: Any) -> object:
     return (argument.shape, argument.stride(), argument.dtype) if isinstance(argument, torch.Tensor) else argument
 
 
-def _shows_same_rounding(one: Any, other: Any) -> bool:
+def _shows_same_rounding(one: torch.Tensor, other: torch.Tensor) -> bool:
     """Equal results show nothing in half precision, or if their rows are constant, like those for zeros."""
-    if type(one) is tuple:
-        one, other = one[0], other[0]
     return one.dtype == torch.float32 and bool(one.diff().any()) and torch.equal(one, other)
