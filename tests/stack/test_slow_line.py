@@ -137,9 +137,12 @@ def test_a_deadline_that_no_model_can_keep_ends_the_run_at_once_and_is_named(beh
     assert report.status == "failed"
     assert "init failed at the pool (3 attempts): transferring 20 MB takes about" in report.reason
     assert "but the deadline is 1 s (raise rounds.deadline_s to at least " in report.reason
-    eventually(
-        lambda: behind.slow.log.read_text().count("ConnectionTooSlow") == 3, "the worker gave each one up itself"
-    )
+
+    def given_up() -> int:
+        lines = behind.slow.log.read_text().splitlines()
+        return sum(report.run in line and "ConnectionTooSlow" in line for line in lines)
+
+    eventually(lambda: given_up() == 3, "the worker has given each attempt up by itself")
 
 
 def test_beside_a_worker_with_a_better_line_it_costs_no_client(behind: Behind, tmp_path: Path) -> None:
