@@ -136,8 +136,8 @@ The first column shows what a rule costs when nobody attacks. The owners here ar
 and `krum` mistake honest owners that differ for hostile ones.
 
 `momentum` with beta 0.9 costs accuracy in 10 versions, because the update of the tenth version still consists of the
-first one to 39 %. Over 40 versions with the attack *same push* it is level with plain clipping (-0.6 ± 1.1 points, 28
-November 2026). It gains nothing here, because these owners train on all their images each time: what they send
+first one to 39 %. It
+gains nothing here, because these owners train on all their images each time: what they send
 differs because the owners differ, and momentum only averages out the noise of small batches.
 
 The rules as options of `quorate run`:

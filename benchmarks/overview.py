@@ -12,6 +12,7 @@ from benchmarks.peers import failures
 from benchmarks.peers.comparison import summary
 from benchmarks.peers.measurement import Peers
 from quorate import __version__
+from quorate.orchestrator.formatting import counted
 
 HEAD = """# Benchmarks
 
@@ -146,12 +147,12 @@ def _hostile(held: hostile.Held) -> str:
     rows = [["; ".join(rules), *figures] for figures, rules in alike.items()]
     return f"""## Hostile owners
 
-Accuracy of the honest owners in percent, when two of ten attack `fedavg` on drawn images for ten versions. The linear
-head then used AdamW, so `bound: 1.0` and `tau: 0.5` may not suit today's defaults. {_measured(held.where)}
+Accuracy of the honest owners in percent, when two of ten attack `fedavg` on drawn images for ten versions. Honest
+updates have a norm near 0.4; `bound` is 1.0 and `tau` 0.5. {_measured(held.where)}
 
 {table(["aggregator", *hostile.ATTACKS], rows)}
 *Same push* steers every version towards one class. *Blow* is an update a million times too long. *False weight* is a
-sign flip that claims a million times the images. Intervals are ± 2 to 6 points. The owners are alike; if they differ,
+sign flip that claims a million times the images. Intervals are ± 1 to 4 points. The owners are alike; if they differ,
 `median` and `krum` mistake honest ones for hostile.
 """
 
@@ -170,4 +171,4 @@ These figures are from release {found.version} on one {found.device}, with rando
 
 def _measured(where: Where) -> str:
     cpu = where.cpu.replace("(R)", "").removesuffix(" Processor")
-    return f"_({release(where)}, {cpu}, {where.cores} cores)_"
+    return f"_({release(where)}, {cpu}, {counted(where.cores, 'core')})_"
