@@ -61,8 +61,8 @@ def next_attempt(runtime: Runtime, experiment: Experiment, name: str) -> tuple[s
 
 def last_attempt(name: str) -> str:
     """The last attempt of a run whose result is in `runs/`, or the name itself."""
-    saved = takewhile(lambda candidate: (FOLDER / candidate / "report.json").exists(), numbered(name))
-    return [name, *saved][-1]
+    saved = list(takewhile(lambda candidate: (FOLDER / candidate / "report.json").exists(), numbered(name)))
+    return saved[-1] if saved else name
 
 
 def ending(runtime: Runtime, name: str) -> tuple[str, str] | None:

@@ -302,5 +302,6 @@ def _stop_signal() -> Iterator[threading.Event]:
     stopped = threading.Event()
     with ExitStack() as undo:
         for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
-            undo.callback(signal.signal, number, signal.signal(number, lambda *_: stopped.set()))
+            before = signal.signal(number, lambda *_: stopped.set())
+            undo.callback(signal.signal, number, before)
         yield stopped
