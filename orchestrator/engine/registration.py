@@ -27,6 +27,9 @@ from quorate.schemas.run_records import Commit, Event, OpenTask
 PAUSE_S, LONGEST_PAUSE_S = 5.0, 30.0
 """The pause before a site that is not ready is asked again, by which each further one is longer; and the longest."""
 
+UNKNOWN_PRECISION = "open_clip: precision: Input should be 'fp32', 'bf16' or 'fp16'"
+"""What workers before 0.7 say of the experiment that `quorate init` writes."""
+
 EARLIER_REFUSALS = ("this site sends only ", "this site needs sums of ", "this site is enrolled with ", "the run uses ")
 """How the messages begin with which sites up to release 0.5 refuse every task of a kind."""
 
@@ -115,6 +118,8 @@ def is_refusal(failure: TaskFailure, site: str) -> bool:
 
 def refusal(message: str) -> str:
     """Why a worker cannot take part. A worker of an older version only names the setting that it does not know."""
+    if message.startswith(UNKNOWN_PRECISION):
+        return "its worker is too old for `precision: auto`: upgrade it, or set model.backbone.params.precision: fp32"
     if not message.startswith("the setting is not understood: unknown key"):
         return message
     run = f"Quorate {__version__}"

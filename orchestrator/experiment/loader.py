@@ -181,6 +181,10 @@ def _override(document: Document, override: str) -> None:
     if path.count(".") >= DEEPEST:
         raise ConfigError(f"--set {shorten(path)}: more than {DEEPEST} levels deep")
     document.set(path, text)
+    if path == "model.backbone.name" and not _is_within("model.backbone.params.precision", document.changed()):
+        params = document.values["model"]["backbone"].get("params")
+        if isinstance(params, dict) and params.get("precision") == "auto":  # `init` wrote it for another backbone
+            del params["precision"]
 
 
 def _is_within(where: str, paths: Iterable[str]) -> bool:

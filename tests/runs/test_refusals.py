@@ -72,6 +72,12 @@ def test_a_worker_of_0_3_is_told_apart_with_its_cure(images, tmp_path):
     assert 'on both machines, or add defaults: "0.3" to the experiment)' in sites.run(federated()).report.reason
 
 
+def test_a_worker_that_does_not_know_precision_auto_is_told_apart_with_its_cure(images, tmp_path):
+    failure = {"code": "client", "message": "open_clip: precision: Input should be 'fp32', 'bf16' or 'fp16'"}
+    sites = Federation(tmp_path, images, [Trouble("south", "describe", 0, inf, failure)])
+    assert "upgrade it, or set model.backbone.params.precision: fp32" in sites.run(federated()).report.reason
+
+
 def test_a_resumed_run_asks_a_site_that_has_refused_versions_ago(images, tmp_path):
     first, second = Trouble("east", "train", 0, inf, REFUSES), Trouble("south", "train", 2, inf, REFUSES)
     sites, made = Federation(tmp_path, images, [first, second]), federated({"floor": 2})

@@ -639,3 +639,10 @@ def test_everything_that_is_wrong_is_told_in_one_line(write: Any) -> None:
 def test_a_parsed_experiment_is_the_model_itself() -> None:
     document = {"name": "a", "sites": ["x"], "method": {"name": "fedavg"}}
     assert parse(Experiment, document, "here") == Experiment.model_validate(document)
+
+
+def test_another_backbone_does_not_inherit_the_precision_that_init_wrote(tmp_path: Path) -> None:
+    file = tmp_path / "e.yaml"
+    file.write_text("name: e\ndata: shapes\nmethod: fedavg\nmodel: {backbone: {name: a/b, params: {precision: auto}}}")
+    assert read_experiment(file).model.backbone.params["precision"] == "auto"
+    assert read_experiment(file, ["model.backbone.name=small"]).model.backbone.params == {}
