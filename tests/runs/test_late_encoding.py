@@ -1,11 +1,14 @@
 """A site that was not there before the first round encodes for longer than a task may take."""
 
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
 from quorate.orchestrator.engine.startup_tasks import ABSENT_S
+from quorate.schemas.errors import StillEncoding
 from quorate.workers.data import features
+from quorate.workers.data.encoding_progress import Step
 from quorate.workers.execution import cache_filler
 from tests.support.hospitals import Federation, Trouble, federated, painted
 from tests.support.small_runs import events
@@ -14,10 +17,34 @@ from tests.support.toys import ToyBackbone
 
 @pytest.fixture
 def images(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    """15 images for each site, in chunks of four. With a LATE_SHARE of 0, a task has time for one chunk."""
+    """15 images for each site, in chunks of four."""
     monkeypatch.setattr(ToyBackbone, "is_slow", True, raising=False)
     monkeypatch.setattr(features, "MAX_CHUNK", 4)
     return painted(tmp_path / "images")
+
+
+def hurry(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Give each task time for one chunk."""
+    monkeypatch.setattr(cache_filler, "LATE_SHARE", 0)
+    monkeypatch.setattr(cache_filler, "LAST_SHARE", 0)
+
+
+def test_a_task_goes_on_encoding_if_the_rest_fits_into_its_deadline(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(cache_filler, "time", SimpleNamespace(monotonic=lambda: 41.0))
+    cache_filler.within_deadline(0.0, 60.0)(Step(encoded=41, seconds=41.0, left=12))  # ends after 53 of 54 s
+    with pytest.raises(StillEncoding, match="14 left"):
+        cache_filler.within_deadline(0.0, 60.0)(Step(encoded=41, seconds=41.0, left=14))
+
+
+def test_a_site_without_a_working_cache_does_not_begin_again_and_again(
+    images: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    hurry(monkeypatch)
+    (tmp_path / "cache").mkdir()
+    (tmp_path / "cache" / "features").write_text("in the way")
+    made = federated({"versions": 1}).model_copy(update={"pause_s": 100})
+    outcome = Federation(tmp_path, images).run(made)
+    assert outcome.report.status == "finished" and not events(outcome.events, "paused", "postponed", "lost")
 
 
 def test_a_run_pauses_for_a_site_that_still_encodes(
@@ -25,7 +52,7 @@ def test_a_run_pauses_for_a_site_that_still_encodes(
 ) -> None:
     made = federated({"versions": 1, "retries": 0})
     expected = Federation(tmp_path / "in-time", images).run(made).report
-    monkeypatch.setattr(cache_filler, "LATE_SHARE", 0)
+    hurry(monkeypatch)
     outcome = Federation(tmp_path / "slow", images).run(made)
     assert (outcome.report.status, outcome.report.adapter_sha256) == ("finished", expected.adapter_sha256)
     assert "(still encoding images: 7 left, up to 1 min)" in events(outcome.events, "paused")[0].facts["reason"]
@@ -39,7 +66,7 @@ def test_a_late_site_joins_when_it_has_encoded_its_images(
     Federation(tmp_path, images).run(made.model_copy(update={"sites": ("east", "north")}))  # fills their cache
     (tmp_path / "again").mkdir()
     (tmp_path / "cache").rename(tmp_path / "again" / "cache")
-    monkeypatch.setattr(cache_filler, "LATE_SHARE", 0)
+    hurry(monkeypatch)
     away = [Trouble("south", "describe", seconds=2 * ABSENT_S), Trouble("east", "train", seconds=200)]
     sites = Federation(tmp_path / "again", images, away)
     outcome = sites.run(made)

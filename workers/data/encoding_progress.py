@@ -17,13 +17,14 @@ log = structlog.get_logger()
 class Step:
     """The number of images just encoded, the seconds this took, and how many files of their owner are left.
 
-    cached: files that needed no encoding, since the step before.
+    cached: files that needed no encoding, since the step before. is_kept: the cache works, so the work is not lost.
     """
 
     encoded: int
     seconds: float
     left: int
     cached: int = 0
+    is_kept: bool = True
 
 
 Listener = Callable[[Step], None]

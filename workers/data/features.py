@@ -176,7 +176,8 @@ class Features:
                     claims.drop(chunk.fresh)
                     result.encodes += len(chunk.fresh)
                     seconds, cached, self._cached = time.monotonic() - began, self._cached, 0
-                    report(Step(len(chunk.fresh), seconds, len(paths) - len(result.sources), cached), self._rate)
+                    left, is_kept = len(paths) - len(result.sources), not self._image_cache.has_failed
+                    report(Step(len(chunk.fresh), seconds, left, cached, is_kept), self._rate)
                     self._resize_chunks(seconds)
                 began = time.monotonic()
         return result

@@ -20,20 +20,24 @@ from quorate.workers.execution.resources import Resources
 SHARE = 1 / 20
 """The share of its deadline for which a task encodes. One process can then answer all tasks that are sent together."""
 
-LATE_SHARE = 2 / 3
-"""The share of its deadline after which any other task of a site stops encoding."""
+LATE_SHARE, LAST_SHARE = 2 / 3, 0.9
+"""After the first share of its deadline any other task of a site stops encoding, unless it will end by the second."""
 
 
 def within_deadline(started: float, deadline_s: float) -> Listener:
-    """A listener that logs progress, and raises StillEncoding when the task that started then must answer."""
+    """A listener that logs progress, and raises StillEncoding when the task that started then must answer.
+
+    Without a working cache it never raises, because the next attempt would begin again.
+    """
     logged, overall = EncodingRate(), EncodingRate()
 
     def note(step: Step) -> None:
         log_if_due(step, logged)
         overall.add(step)
-        if step.left and time.monotonic() - started >= LATE_SHARE * deadline_s:
-            minutes = ceil(step.left / overall.per_second / 60)
-            raise StillEncoding(f"still encoding images: {step.left:,} left, up to {minutes} min")
+        used_s, left_s = time.monotonic() - started, step.left / overall.per_second
+        is_too_late = used_s >= LATE_SHARE * deadline_s and used_s + left_s > LAST_SHARE * deadline_s
+        if step.left and step.is_kept and is_too_late:
+            raise StillEncoding(f"still encoding images: {step.left:,} left, up to {ceil(left_s / 60)} min")
 
     return note
 

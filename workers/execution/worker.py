@@ -311,7 +311,8 @@ class Worker:
         features = self._resources.features(setting.experiment.model.backbone)
         owners = self._resources.owners_in(task)
         encodes = self._filler.fill(features, owners, task.deadline_s)
-        if not encodes:
+        uses_towers = not method.traits.cached or method.learns_words
+        if not encodes and uses_towers and not method.traits.mixed:  # `init` would build other sites' backbones too
             method.init(setting)
         return TaskOutput(encodes=encodes)
 

@@ -34,7 +34,7 @@ class FeatureCache:
     """
 
     def __init__(self, folder: Path, fingerprint: str) -> None:
-        self.folder, self._warned = folder, False
+        self.folder, self.has_failed = folder, False
         self._store = SqliteStore(folder / "features" / f"{fingerprint}.sqlite")
         self._claims = SqliteStore(self._store.path.with_suffix(CLAIMS), durable=False)
 
@@ -79,7 +79,7 @@ class FeatureCache:
         try:
             return access()
         except StoreError as e:
-            if not self._warned:
+            if not self.has_failed:
                 log.warning("features are not kept on disk", error=e.message, hint=e.hint)
-            self._warned = True
+            self.has_failed = True
             return default
