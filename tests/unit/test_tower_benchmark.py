@@ -1,6 +1,8 @@
 """The benchmark of the towers: its arithmetic, its parts with a bundled model, and its table in the docs."""
 
+import json
 from pathlib import Path
+from statistics import fmean
 
 import pytest
 
@@ -14,6 +16,16 @@ from tests.support.toys import paint
 def test_the_docs_show_the_stored_results() -> None:
     page = Path(__file__).parents[2] / "docs" / "backbones.md"
     assert parts.summary(parts.RESULTS / "cpu.json") in page.read_text(encoding="utf-8")
+
+
+def test_the_docs_show_the_stored_accuracy_and_memory() -> None:
+    words = (Path(__file__).parents[2] / "docs" / "backbones.md").read_text(encoding="utf-8").split()
+    names = ("lora_accuracy", "bf16_accuracy", "memory")
+    trained, rounded, memory = (json.loads((parts.RESULTS / f"{name}.json").read_text()) for name in names)
+    shares = [trained["lora"]["accuracy"], trained["logistic"]["accuracy"], *map(fmean, rounded["accuracy"].values())]
+    few, many = memory["runs"]
+    growth = [str(many[key] - few[key]) for key in ("features_mb", "encoding_mb", "run_mb")]
+    assert {*(f"{100 * share:.1f}" for share in shares), *growth} <= set(words)
 
 
 def test_a_ratio_is_taken_within_each_repetition() -> None:
