@@ -170,5 +170,5 @@ These figures are from release {found.version} on one {found.device}, with rando
 
 
 def _measured(where: Where) -> str:
-    cpu = where.cpu.replace("(R)", "").removesuffix(" Processor")
+    cpu = where.cpu.replace("(R)", "").partition(" Processor")[0]
     return f"_({release(where)}, {cpu}, {counted(where.cores, 'core')})_"
