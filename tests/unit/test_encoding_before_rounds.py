@@ -12,7 +12,9 @@ from quorate.orchestrator.engine.encoding import TASKS, encode_images
 from quorate.orchestrator.monitoring.progress_display import ProgressDisplay
 from quorate.schemas.messages import Description, Manifest, Split
 from quorate.schemas.run_records import Event, OpenTask
+from quorate.workers.method import Method
 from tests.support.toys import experiment, paint
+from tests.support.worker_bench import Bench
 
 
 def test_a_site_is_asked_while_it_makes_progress_that_its_images_explain() -> None:
@@ -45,3 +47,17 @@ def test_in_one_process_no_deadline_ends_the_encoding(tmp_path: Path, monkeypatc
     rounds = {"versions": 1, "floor": 2, "deadline_s": 0.01, "grace_s": 0}
     slow = experiment(paint(tmp_path / "images", per_class=3), model="tests.stack.plugins:SlowBackbone", rounds=rounds)
     assert [row["accepted"] for row in quorate.run(slow, start_s=0.01, verbose=False).clients] == [1, 1]
+
+
+@pytest.mark.parametrize(
+    ("method", "calls"), [({"name": "fedavg", "params": {"adapter": "lora"}}, 1), ({"name": "fedavg"}, 0)]
+)
+def test_a_worker_builds_a_model_in_the_tower_before_the_rounds(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, method: object, calls: int
+) -> None:
+    built: list[object] = []
+    monkeypatch.setattr(Method, "init", lambda self, setting: built.append(setting))
+    bench = Bench(tmp_path, method=method)
+    assert bench.do(bench.office.task("encode", "first")).encodes and not built
+    assert not bench.do(bench.office.task("encode", "second")).encodes
+    assert len(built) == calls
