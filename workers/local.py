@@ -8,6 +8,7 @@ from itertools import islice
 import structlog
 import torch
 from torch import nn
+from torch.nn.utils.rnn import pad_sequence
 
 from quorate.workers import device
 from quorate.workers.batched_training import fit_many
@@ -117,8 +118,8 @@ def _updates(fit: Fit, clients: list[Client]) -> list[Update]:
 @torch.no_grad()
 def _accuracies(module: nn.Module, parts: list[Examples]) -> list[float]:
     """`accuracy` on each part, from one pass."""
-    correct = module(torch.cat([p.x for p in parts])).argmax(dim=1) == torch.cat([p.y for p in parts])
-    sizes = torch.tensor([len(p) for p in parts])
-    owners = torch.arange(len(parts)).repeat_interleave(sizes)
-    shares: list[float] = (torch.bincount(owners[correct.cpu()], minlength=len(parts)) / sizes).tolist()
+    correct = (module(torch.cat([p.x for p in parts])).argmax(dim=1) == torch.cat([p.y for p in parts])).float()
+    sizes = [len(p) for p in parts]
+    rows = pad_sequence(list(correct.split(sizes)), batch_first=True)
+    shares: list[float] = (rows.sum(dim=1) / rows.new_tensor(sizes)).tolist()
     return shares

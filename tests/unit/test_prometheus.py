@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from quorate.infra.local.free_ports import free_port, is_free
-from quorate.orchestrator.engine import admission, update_checks
+from quorate.orchestrator.engine import admission, stacks, update_checks
 from quorate.orchestrator.monitoring.prometheus import LOST, NAMED_CLIENTS, VALUES, Metrics, reason_label, serve
 from quorate.schemas.errors import SettingsError
 from quorate.schemas.run_records import Event
@@ -225,8 +225,8 @@ def test_a_reason_is_cut_to_its_kind(counter: str, reason: str, label: str) -> N
 
 
 def test_a_reason_of_the_loop_begins_at_0_so_that_its_first_time_is_an_increase() -> None:
-    code = "".join(f.read_text() for f in (Path(update_checks.__file__), Path(admission.__file__)))
-    known = set(re.findall(r'Rejected\(reason="([^"]+)"', code)) | set(update_checks._REASONS.values())
+    code = "".join(f.read_text() for f in (Path(module.__file__) for module in (update_checks, admission, stacks)))
+    known = set(re.findall(r'Rejected\(reason="([^"]+)"', code)) | set(update_checks.REASONS.values())
     assert len(known) > 10
     assert {r: value(of(LOADED), "updates_rejected_total", reason=r) for r in known} == dict.fromkeys(known, 0.0)
     for reason in (*LOST, "failed", "attempts"):
