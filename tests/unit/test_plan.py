@@ -646,3 +646,5 @@ def test_another_backbone_does_not_inherit_the_precision_that_init_wrote(tmp_pat
     file.write_text("name: e\ndata: shapes\nmethod: fedavg\nmodel: {backbone: {name: a/b, params: {precision: auto}}}")
     assert read_experiment(file).model.backbone.params["precision"] == "auto"
     assert read_experiment(file, ["model.backbone.name=small"]).model.backbone.params == {}
+    with pytest.raises(PluginError, match="precision: Input should be 'fp32', 'bf16', 'fp16' or 'auto'"):
+        read_experiment(file, ["model.backbone.params.precision=fast"])

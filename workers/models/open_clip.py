@@ -60,7 +60,7 @@ class OpenClip(Clip):
         pretrained: str | None = None
         weights: Path | None = None
         quick_gelu: bool | None = None
-        precision: Precision | Literal["auto"] = "fp32"
+        precision: Literal[Precision, "auto"] = "fp32"
         repo: str | None = None
         fit: FitParameter = None
 
