@@ -11,7 +11,7 @@ from random import Random
 from typing import Any
 
 from quorate.schemas.run_records import Accepted
-from quorate.workers.tensors import Tensors
+from quorate.workers.tensors import Tensors, below
 
 KEPT = "aggregator/"
 """Server tensors `aggregator/<group>/<name>` are what an aggregator keeps from version to version."""
@@ -19,8 +19,7 @@ KEPT = "aggregator/"
 
 def kept_by(server: Tensors, group: str) -> Tensors:
     """What the aggregator has kept for a group."""
-    start = f"{KEPT}{group}/"
-    return {name.removeprefix(start): t for name, t in server.items() if name.startswith(start)}
+    return below(f"{KEPT}{group}/", server)
 
 
 class Fold(ABC):

@@ -17,7 +17,7 @@ from quorate.schemas.base import Name, canonical
 from quorate.schemas.errors import CodecError
 from quorate.schemas.messages import BlobRef
 from quorate.workers.method import Client, State, Update
-from quorate.workers.tensors import Tensors, metadata, pack, size, unpack
+from quorate.workers.tensors import Tensors, below, metadata, pack, size, unpack
 
 RESIDUAL = "residual."
 """Prefix of the private tensors that hold what a lossy codec has not sent yet. Methods may not use it."""
@@ -90,8 +90,7 @@ def encode_update(
     tensors, next_private = dict(update.tensors), dict(update.private)
     for i, transform in enumerate(transforms):
         prefix = f"{REMEMBERED}{i}."
-        before = {k.removeprefix(prefix): t for k, t in private.items() if k.startswith(prefix)}
-        tensors, kept = transform.on_client(tensors, before, client.generator(f"transform-{i}"))
+        tensors, kept = transform.on_client(tensors, below(prefix, private), client.generator(f"transform-{i}"))
         next_private |= {prefix + k: t for k, t in kept.items()}
     if codec.lossless:
         return EncodedUpdate(codec.encode(tensors, client.generator("codec")), next_private)

@@ -102,6 +102,23 @@ def norm(tensors: Tensors) -> float:
     return math.hypot(*(float(torch.linalg.vector_norm(t, dtype=torch.float64)) for t in tensors.values()))
 
 
+def flatten(tensors: Tensors) -> torch.Tensor:
+    """All numbers in the order of the names, float64."""
+    return torch.cat([torch.zeros(0), *(tensors[name].reshape(-1) for name in sorted(tensors))]).double()
+
+
+def unflatten(vector: torch.Tensor, form: Tensors) -> Tensors:
+    """The vector as tensors with the names and shapes of the form."""
+    names = sorted(form)
+    parts = torch.split(vector, [form[name].numel() for name in names])
+    return {name: part.reshape(form[name].shape) for name, part in zip(names, parts, strict=True)}
+
+
+def below(prefix: str, tensors: Tensors) -> Tensors:
+    """The tensors whose names begin with the prefix, by the rest of their names."""
+    return {name.removeprefix(prefix): t for name, t in tensors.items() if name.startswith(prefix)}
+
+
 def on_device(tensors: Tensors, device: torch.device) -> Tensors:
     """The tensors on a device. Those that are there already are not copied."""
     return {name: t.to(device) for name, t in tensors.items()}

@@ -9,8 +9,7 @@ import torch
 
 from quorate.schemas.errors import AggregationError
 from quorate.workers.orchestrator_plugins import Aggregator, Fold
-from quorate.workers.privacy.fixed_point import unflatten
-from quorate.workers.tensors import Tensors
+from quorate.workers.tensors import Tensors, unflatten
 
 
 class StackedAggregator(Aggregator):

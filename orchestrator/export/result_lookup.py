@@ -115,6 +115,8 @@ def _written(snapshot: Snapshot, parent: Path, source: str) -> Found:
 
 def _at_site(results: KeptResults, wanted: Wanted) -> Snapshot:
     """A version with the site's own scores, and the personal model of the client that is wanted."""
+    from quorate.workers.tensors import below  # noqa: PLC0415
+
     run, versions = wanted.run, results.versions(wanted.run)
     version = versions[-1] if wanted.version is None else wanted.version
     if wanted.best:
@@ -133,16 +135,16 @@ def _at_site(results: KeptResults, wanted: Wanted) -> Snapshot:
     private = {str(wanted.client): own[PRIVATE].sha256} if PRIVATE in own else {}
     events.append(snapshots.last_event(events[-1], version, "finished" if has_ended else "unfinished", private))
     members = {r.client: kept.group for kept in groups.values() for r in kept.results if r.client in kept.clients}
-    return Snapshot(run, events, {group: _below(MODEL, tensors) for group, tensors in stored.items()}, members, more)
+    return Snapshot(run, events, {group: below(MODEL, tensors) for group, tensors in stored.items()}, members, more)
 
 
 def _personal_files(tensors: "Tensors", client: str | None) -> tuple[dict[str, BlobRef], dict[str, bytes]]:
     """A client's own tensors as files of a run's folder: their references by prefix, and their contents by name."""
-    from quorate.workers.tensors import pack  # noqa: PLC0415
+    from quorate.workers.tensors import below, pack  # noqa: PLC0415
 
     references, contents = {}, {}
     for prefix in (PRIVATE, PERSONAL) if client else ():
-        if own := _below(prefix.format(client), tensors):
+        if own := below(prefix.format(client), tensors):
             data = pack(own)
             references[prefix] = BlobRef(key="kept", sha256=digest(data), size=len(data))
             contents[personal_models.file_name(references[prefix])] = data
@@ -156,7 +158,3 @@ def _tensors(file: Path) -> "Tensors":
         return unpack(files.read_whole(file, LARGEST))
     except (OSError, CodecError):
         raise ConfigError(f"{file} is damaged", hint="delete it to use an earlier version") from None
-
-
-def _below(prefix: str, tensors: "Tensors") -> "Tensors":
-    return {name.removeprefix(prefix): tensor for name, tensor in tensors.items() if name.startswith(prefix)}

@@ -19,7 +19,7 @@ from quorate.schemas.privacy import MaskRequest, Protection, Terms
 from quorate.workers.method import NOISE
 from quorate.workers.privacy import clipping, fixed_point, noise
 from quorate.workers.privacy.protected_update import MASKED, client_noise, mask_terms, max_value
-from quorate.workers.tensors import Tensors
+from quorate.workers.tensors import Tensors, flatten, unflatten
 
 CLIP = "privacy/clip"
 """The server tensor with the current norm of adaptive clipping."""
@@ -60,7 +60,7 @@ class Mechanism:
                 self.key_holder.check(MaskRequest(terms=self._terms(len(tensors[MASKED])), seeds=seeds))
             except MaskRefused as e:
                 return Rejected(reason="key holder", detail=e.message)
-        elif self.is_per_unit and not self._is_possible(fixed_point.flatten(tensors), 1):
+        elif self.is_per_unit and not self._is_possible(flatten(tensors), 1):
             return Rejected(reason="implausible", detail="the sum is too large")
         return None
 
@@ -71,7 +71,7 @@ class Mechanism:
         group, the result is the sum itself with its NOISE.
         """
         form = self._summed_form(form)
-        total = fixed_point.unflatten(self._noisy_sum(updates, count, _length(form)), form)
+        total = unflatten(self._noisy_sum(updates, count, _length(form)), form)
         if self.privacy is None:
             return {name: t / count for name, t in total.items()}, {}
         if self.is_per_unit:
@@ -83,9 +83,9 @@ class Mechanism:
 
     def _noisy_sum(self, updates: Iterable[Sent], count: int, length: int) -> torch.Tensor:
         if self.key_holder is None and self.is_per_unit:
-            return sum((fixed_point.flatten(tensors) for *_, tensors in updates), start=torch.zeros(length))
+            return sum((flatten(tensors) for *_, tensors in updates), start=torch.zeros(length))
         if self.key_holder is None:
-            bounded = (fixed_point.flatten(clipping.clipped(tensors, 1.0)) for *_, tensors in updates)
+            bounded = (flatten(clipping.clipped(tensors, 1.0)) for *_, tensors in updates)
             return sum(bounded, start=noise.gaussian(length, self.server_noise))
         largest = max_value(self.experiment, self.noise_multiplier)
         words = unmasked_sum(updates, self._terms(length), self.key_holder)

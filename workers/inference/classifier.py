@@ -28,7 +28,7 @@ from quorate.workers.objectives import log_odds
 from quorate.workers.personal_model import PersonalModel, fits
 from quorate.workers.plugins import load
 from quorate.workers.setting import Setting, agree
-from quorate.workers.tensors import Tensors
+from quorate.workers.tensors import Tensors, below
 from quorate.workers.training import one_thread
 
 TOGETHER = 64
@@ -181,7 +181,7 @@ def attached(adapter: Adapter, features: Features, allowed: Collection[str] | No
     if method.traits.mixed:
         method = method.variant(facts.group or ALL, facts.client or "")
     shared = {name: t for name, t in adapter.tensors.items() if not name.startswith((PRIVATE, PERSONAL))}
-    private, personal = _below(PRIVATE, adapter.tensors), _below(PERSONAL, adapter.tensors)
+    private, personal = below(PRIVATE, adapter.tensors), below(PERSONAL, adapter.tensors)
     if personal and not fits(personal, len(setting.texts), setting.dim if method.traits.cached else None):
         raise ConfigError("the tensors of the personal model do not fit the classes and the backbone of the adapter")
     if contradiction := _contradiction(adapter, method, setting, shared, private):
@@ -196,10 +196,6 @@ def attached(adapter: Adapter, features: Features, allowed: Collection[str] | No
         settled = PersonalModel(settled, personal)
     probabilities = Probabilities(settled, cached=method.traits.cached, objective=facts.objective)
     return Classifier(facts, features, probabilities.eval().requires_grad_(False))
-
-
-def _below(prefix: str, tensors: Tensors) -> Tensors:
-    return {name.removeprefix(prefix): t for name, t in tensors.items() if name.startswith(prefix)}
 
 
 def _contradiction(adapter: Adapter, method: Method, setting: Setting, shared: Tensors, private: Tensors) -> str:

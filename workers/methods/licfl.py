@@ -17,9 +17,8 @@ from quorate.workers.methods._clustering import Basis, centres, cluster, limit_o
 from quorate.workers.methods._local import LocalTraining, Training
 from quorate.workers.orchestrator_plugins import KEPT, Aggregator, Fold
 from quorate.workers.plugins import with_defaults
-from quorate.workers.privacy.fixed_point import flatten
 from quorate.workers.setting import Setting
-from quorate.workers.tensors import Tensors
+from quorate.workers.tensors import Tensors, below, flatten
 from quorate.workers.training import Conditioned, Recipe
 
 log = structlog.get_logger()
@@ -129,7 +128,7 @@ class Licfl(LocalTraining):
             assignment |= _members(result)
             server |= {name: t for name, t in result.items() if name in (BASIS, CENTRES) or name.startswith(KEPT)}
             for cohort, step in _steps(group, result).items():
-                kept = {name: server.pop(f"{cohort}/{name}") for name in _of_cohort(server, cohort)}
+                kept = {name: server.pop(f"{cohort}/{name}") for name in below(f"{cohort}/", server)}
                 tensors[cohort], kept = self.updated(tensors.get(cohort, tensors[ALL]), step, kept, server_lr)
                 log.info("cohort updated", cohort=cohort, chosen=_counts(kept))
                 server |= {f"{cohort}/{name}": t for name, t in kept.items()}
@@ -240,7 +239,7 @@ class NewcomerFold(Fold):
 
 
 def _members(result: Tensors) -> dict[str, str]:
-    return {k.removeprefix(MEMBER): COHORT.format(int(t)) for k, t in result.items() if k.startswith(MEMBER)}
+    return {client: COHORT.format(int(t)) for client, t in below(MEMBER, result).items()}
 
 
 def _steps(group: str, result: Tensors) -> dict[str, Tensors]:
@@ -248,11 +247,7 @@ def _steps(group: str, result: Tensors) -> dict[str, Tensors]:
     if group != ALL:
         return {group: result}
     cohorts = sorted(set(_members(result).values()))
-    return {cohort: step for cohort in cohorts if (step := _of_cohort(result, cohort))}
-
-
-def _of_cohort(tensors: Tensors, cohort: str) -> Tensors:
-    return {k.removeprefix(f"{cohort}/"): t for k, t in tensors.items() if k.startswith(f"{cohort}/")}
+    return {cohort: step for cohort in cohorts if (step := below(f"{cohort}/", result))}
 
 
 def _counts(kept: Tensors) -> dict[str, int]:

@@ -15,8 +15,7 @@ from quorate.workers.method import Client, State, Traits, Update
 from quorate.workers.methods._clustering import by_silhouette
 from quorate.workers.methods._local import LocalTraining, Training
 from quorate.workers.orchestrator_plugins import Aggregator, Fold
-from quorate.workers.privacy.fixed_point import flatten, unflatten
-from quorate.workers.tensors import Tensors, norm
+from quorate.workers.tensors import Tensors, below, flatten, norm, unflatten
 from quorate.workers.training import BatchLoss, batches, make_update, one_thread
 
 log = structlog.get_logger()
@@ -123,14 +122,14 @@ class UserCentric(LocalTraining):
                 state.server[TRAINED + client] = torch.cat([model + sent[:-3], sent[-1:]]).float()
             row = stream_weights(state)[stream]
             state.tensors[stream] = mixed(state, row)
-        images = {client: float(state.server[PROBED + client][-1]) for client in _clients(state)}
+        images = {client: float(state.server[PROBED + client][-1]) for client in sorted(below(PROBED, state.server))}
         state.tensors[VISITORS] = mixed(state, images)
         return state
 
     def _placed(self, state: State, probes: Tensors) -> State:
         """Compute the weights with these clients, and give each a stream."""
         server = {PROBED + client: sent[:-1].float() for client, sent in probes.items()} | state.server
-        clients = sorted(name.removeprefix(PROBED) for name in server if name.startswith(PROBED))
+        clients = sorted(below(PROBED, server))
         weights = mixing(torch.stack([server[PROBED + client] for client in clients]))
         known, tensors = dict(state.assignment), dict(state.tensors)
         if not known:
@@ -177,7 +176,7 @@ def mixing(probes: torch.Tensor) -> torch.Tensor:
 
 def stream_weights(state: State) -> dict[str, dict[str, float]]:
     """For each stream the weight of every client: the mean of its members' rows of W."""
-    clients, weights = _clients(state), state.server[MIXING].double()
+    clients, weights = sorted(below(PROBED, state.server)), state.server[MIXING].double()
     members: dict[str, list[int]] = {}
     for n, client in enumerate(clients):
         members.setdefault(state.assignment[client], []).append(n)
@@ -196,7 +195,3 @@ def mixed(state: State, weights: Mapping[str, float]) -> Tensors:
         own = models[:, -1]  # every client that this one listens to is still training
     flat = (own / own.sum()) @ models[:, :-1]
     return unflatten(flat.float(), start)
-
-
-def _clients(state: State) -> list[str]:
-    return sorted(name.removeprefix(PROBED) for name in state.server if name.startswith(PROBED))

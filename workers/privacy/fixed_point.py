@@ -4,7 +4,7 @@ import numpy as np
 import torch
 from numpy.typing import NDArray
 
-from quorate.workers.tensors import Tensors
+from quorate.workers.tensors import flatten, unflatten  # noqa: F401  earlier releases had them here
 
 Words = NDArray[np.int32]
 
@@ -13,18 +13,6 @@ LEVELS = 2**20
 
 PLACES = (LEVELS, 1, 1 / LEVELS)
 """What the digits of `split` are worth."""
-
-
-def flatten(tensors: Tensors) -> torch.Tensor:
-    """All numbers in the order of the names, float64."""
-    return torch.cat([torch.zeros(0), *(tensors[name].reshape(-1) for name in sorted(tensors))]).double()
-
-
-def unflatten(vector: torch.Tensor, form: Tensors) -> Tensors:
-    """The vector as tensors with the names and shapes of the form."""
-    names = sorted(form)
-    parts = torch.split(vector, [form[name].numel() for name in names])
-    return {name: part.reshape(form[name].shape) for name, part in zip(names, parts, strict=True)}
 
 
 def quantise(vector: torch.Tensor, max_value: float) -> Words:

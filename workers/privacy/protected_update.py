@@ -15,7 +15,7 @@ from quorate.schemas.privacy import Enrolment, Protection, Terms
 from quorate.workers.pipeline import Transform
 from quorate.workers.privacy import clipping, fixed_point, masks, noise
 from quorate.workers.privacy.answers import Answers
-from quorate.workers.tensors import Tensors, is_finite
+from quorate.workers.tensors import Tensors, flatten, is_finite, unflatten
 
 MASKED, SEALED = "masked", "sealed_seed"
 """The two tensors of a masked update, both int32."""
@@ -77,10 +77,10 @@ class Protect(Transform):
         return self._masked(answer[WORDS].numpy(), answer[SEED].numpy().tobytes())
 
     def _noised(self, sums: Tensors) -> Tensors:
-        vector, multiplier = fixed_point.flatten(sums), self._protection.noise_multiplier
+        vector, multiplier = flatten(sums), self._protection.noise_multiplier
         vector += noise.gaussian(len(vector), client_noise(self.experiment, multiplier))
         if not self.experiment.secure_aggregation:
-            return fixed_point.unflatten(vector.float(), sums)
+            return unflatten(vector.float(), sums)
         words = fixed_point.quantise(vector, max_value(self.experiment, multiplier))
         seed = bytearray(secrets.token_bytes(masks.SEED_BYTES))
         return {WORDS: torch.from_numpy(words), SEED: torch.frombuffer(seed, dtype=torch.uint8)}
@@ -93,7 +93,7 @@ class Protect(Transform):
 
     def _quantised(self, tensors: Tensors) -> fixed_point.Words:
         multiplier = self._protection.noise_multiplier
-        vector, largest = fixed_point.flatten(tensors), max_value(self.experiment, multiplier)
+        vector, largest = flatten(tensors), max_value(self.experiment, multiplier)
         if self.experiment.privacy:
             vector = fixed_point.truncate(vector, largest)
         elif (vector.abs() > largest).any():
