@@ -192,6 +192,17 @@ class Sum(Fold):
         return self.total
 
 
+class Collector(Fold):
+    """The base of folds that do not sum. Their `add` puts something into `found` for each client."""
+
+    def __init__(self) -> None:
+        self.found: Tensors = {}
+
+    def result(self) -> Tensors:
+        """What was found, in the order of `add`."""
+        return self.found
+
+
 def added(total: Tensors, more: Tensors) -> Tensors:
     """The sum in float64. A tensor that one side lacks counts as zero."""
     return total | {name: t.double() + total.get(name, 0.0) for name, t in more.items()}

@@ -9,8 +9,8 @@ from torch.nn import functional
 
 from quorate.schemas.messages import ALL
 from quorate.workers.adapters.linear import LinearHead
-from quorate.workers.method import SOLVER, Client, Examples, Method, State, Traits, Update
-from quorate.workers.orchestrator_plugins import Aggregator, Fold
+from quorate.workers.method import SOLVER, Client, Collector, Examples, Method, State, Traits, Update
+from quorate.workers.orchestrator_plugins import Aggregator
 from quorate.workers.setting import Setting
 from quorate.workers.tensors import Tensors
 from quorate.workers.training import accuracy
@@ -111,19 +111,12 @@ class SumOfMoments(Method):
         return State(tensors={ALL: head}, server=server, assignment=state.assignment)
 
 
-class Moments(Fold):
+class Moments(Collector):
     """A fold that keeps the clients' moments apart, float64 (M,) each. Ignores weights and discounts."""
-
-    def __init__(self) -> None:
-        self.found: Tensors = {}
 
     def add(self, client: str, update: Tensors, weight: float, discount: float) -> None:
         """Keep a client's moments. They are the same each time, so the first update is enough."""
         self.found.setdefault(client, update[HIGH].double() + update[LOW].double())
-
-    def result(self) -> Tensors:
-        """The moments by client, in the order of `add`."""
-        return self.found
 
 
 def moments(examples: Examples, classes: int) -> torch.Tensor:

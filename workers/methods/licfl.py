@@ -11,7 +11,7 @@ from pydantic import Field, PositiveFloat, PositiveInt, model_validator
 from quorate.schemas.messages import ALL, VISITORS
 from quorate.schemas.objective import OBJECTIVES
 from quorate.workers.local import Fit
-from quorate.workers.method import State, Traits
+from quorate.workers.method import Collector, State, Traits
 from quorate.workers.methods import _fedopt
 from quorate.workers.methods._clustering import Basis, centres, cluster, limit_outliers, principal_components
 from quorate.workers.methods._local import LocalTraining, Training
@@ -221,21 +221,17 @@ class ClusteringFold(Fold):
         return step | {f"{KEPT}{cohort}/{name}": t for name, t in fold.kept.items()}
 
 
-class NewcomerFold(Fold):
+class NewcomerFold(Collector):
     """Finds the cohort of each newcomer: the one whose mean projection is nearest to that of its update."""
 
     def __init__(self, server: Tensors) -> None:
+        super().__init__()
         self.basis, self.centres = Basis.unpacked(server[BASIS]), server[CENTRES]
-        self.found: Tensors = {}
 
     def add(self, client: str, update: Tensors, weight: float, discount: float) -> None:
-        """Find the client's cohort. The update is not used otherwise, because it started from another model."""
+        """Find the cohort, as `member/<client>`. The update has no other use, because it started from another model."""
         distances = (self.centres - self.basis.project(flatten(update))).norm(dim=1)
         self.found[MEMBER + client] = distances.argmin().float()
-
-    def result(self) -> Tensors:
-        """`member/<client>`: the number of its cohort."""
-        return self.found
 
 
 def _members(result: Tensors) -> dict[str, str]:

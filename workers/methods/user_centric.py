@@ -11,7 +11,7 @@ import torch
 from pydantic import Field, PositiveInt
 
 from quorate.schemas.messages import ALL, VISITORS
-from quorate.workers.method import Client, State, Traits, Update
+from quorate.workers.method import Client, Collector, State, Traits, Update
 from quorate.workers.methods._clustering import by_silhouette
 from quorate.workers.methods._local import LocalTraining, Training
 from quorate.workers.orchestrator_plugins import Aggregator, Fold
@@ -146,20 +146,13 @@ class UserCentric(LocalTraining):
         return State(tensors, server | {MIXING: weights.float()}, known)
 
 
-class Separate(Fold):
+class Separate(Collector):
     """Keeps updates apart: for each client one vector with its numbers, sigma, weight and discount."""
-
-    def __init__(self) -> None:
-        self.found: Tensors = {}
 
     def add(self, client: str, update: Tensors, weight: float, discount: float) -> None:
         """Keep an update; of two by one client the later one."""
         own = {k: t for k, t in update.items() if k != NOISE}
         self.found[client] = torch.cat([flatten(own), torch.tensor([float(update[NOISE]), weight, discount])])
-
-    def result(self) -> Tensors:
-        """The vectors by client, float64."""
-        return self.found
 
 
 def mixing(probes: torch.Tensor) -> torch.Tensor:
