@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, ClassVar
 import torch
 from torch import nn
 
-from quorate.schemas.base import Choice, Frozen
+from quorate.schemas.base import Choice, Frozen, Plugin
 from quorate.schemas.messages import ALL
 from quorate.schemas.objective import Objective
 from quorate.workers.orchestrator_plugins import KEPT, Aggregator, Fold, kept_by  # noqa: F401  methods use KEPT
@@ -208,7 +208,7 @@ def added(total: Tensors, more: Tensors) -> Tensors:
     return total | {name: t.double() + total.get(name, 0.0) for name, t in more.items()}
 
 
-class Method(ABC):
+class Method(Plugin, ABC):
     """A federated method. The docstring's first line is its summary in `quorate list`.
 
     paper: the source. deviations: what differs from it. when, costs, sends: advice for users: when to choose the
@@ -233,9 +233,6 @@ class Method(ABC):
 
     class Params(Frozen):
         """No parameters."""
-
-    def __init__(self, params: Frozen) -> None:
-        self.params = params
 
     @property
     def learns_words(self) -> bool:

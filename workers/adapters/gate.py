@@ -3,7 +3,7 @@
 import torch
 from torch import nn
 
-from quorate.schemas.base import Frozen
+from quorate.schemas.base import Frozen, Plugin
 from quorate.workers.layers import random_linear
 from quorate.workers.readout import Cosine
 from quorate.workers.setting import Setting
@@ -49,7 +49,7 @@ def for_gate(recipe: Recipe, setting: Setting) -> Recipe:
     return recipe.conditioned(lr=recipe.lr * min(1, WIDTH / setting.dim), cautious=False)
 
 
-class Gate:
+class Gate(Plugin):
     """A positive gate on the feature: two D x D layers and a softmax weight its numbers. Nearly zero-shot at first."""
 
     paper = (
@@ -58,9 +58,6 @@ class Gate:
 
     class Params(Frozen):
         """No parameters."""
-
-    def __init__(self, params: Params) -> None:
-        self.params = params
 
     def build(self, setting: Setting, generator: torch.Generator) -> nn.Module:
         """The model, with 2 (D^2 + D) parameters."""

@@ -4,7 +4,7 @@ import torch
 from torch import nn
 from torch.nn import functional
 
-from quorate.schemas.base import Frozen
+from quorate.schemas.base import Frozen, Plugin
 from quorate.workers.conditioning import STEP
 from quorate.workers.setting import Setting
 from quorate.workers.training import Recipe
@@ -48,14 +48,11 @@ def _with_fixed_neutral(logits: torch.Tensor) -> torch.Tensor:
     return torch.cat([logits[:, :-1], logits[:, -1:].detach()], dim=1)
 
 
-class Linear:
+class Linear(Plugin):
     """A linear head that starts as the class texts, so as zero-shot. It works only for the classes of the run."""
 
     class Params(Frozen):
         """No parameters."""
-
-    def __init__(self, params: Params) -> None:
-        self.params = params
 
     def build(self, setting: Setting, generator: torch.Generator) -> nn.Module:
         """The head, with weight (K, D) and bias (K)."""

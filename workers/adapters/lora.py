@@ -9,7 +9,7 @@ import torch
 from pydantic import Field, PositiveFloat, PositiveInt
 from torch import nn
 
-from quorate.schemas.base import Frozen
+from quorate.schemas.base import Frozen, Plugin
 from quorate.schemas.errors import ConfigError
 from quorate.workers.adapters._factored_weight import FactoredWeight
 from quorate.workers.adapters._frozen_blocks import FrozenBlocks, block_names
@@ -79,7 +79,7 @@ def _split(blocks: list[str], last: int) -> tuple[list[str], list[str]]:
     return blocks[:-last], blocks[-last:]
 
 
-class Lora:
+class Lora(Plugin):
     """Low-rank changes of the image tower's matrices. Starts as zero-shot; every step passes through the tower.
 
     Images are decoded and passed through the tower in each step instead of being encoded once. That is hundreds of
@@ -107,8 +107,7 @@ class Lora:
         precision: Precision = "fp32"
         blocks: PositiveInt | None = Field(default=None, exclude_if=operator.not_)
 
-    def __init__(self, params: Params) -> None:
-        self.params = params
+    params: Params
 
     def build(self, setting: Setting, generator: torch.Generator) -> nn.Module:
         """The model, with r (out + in) parameters per matrix. Raises ConfigError if there is no matrix to change."""

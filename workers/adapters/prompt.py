@@ -6,7 +6,7 @@ import torch
 from torch import nn
 from torch.nn import functional
 
-from quorate.schemas.base import Frozen
+from quorate.schemas.base import Frozen, Plugin
 from quorate.schemas.errors import ConfigError
 from quorate.workers.readout import Cosine
 from quorate.workers.setting import Setting
@@ -38,7 +38,7 @@ class Prompted(nn.Module):
         return Cosine(functional.normalize(self.encode(self.context), dim=1), self.scale)
 
 
-class Prompt:
+class Prompt(Plugin):
     """Trainable vectors instead of the words before the class name, shared by all classes (CoOp). Starts as zero-shot.
 
     They start as the words of the first of `model.prompts`. Image features stay cached; each step passes one text per
@@ -55,9 +55,6 @@ class Prompt:
 
     class Params(Frozen):
         """No parameters. There is one vector for each token before `{}`."""
-
-    def __init__(self, params: Params) -> None:
-        self.params = params
 
     def build(self, setting: Setting, generator: torch.Generator) -> nn.Module:
         """The model, with M W parameters. Raises ConfigError without words to start from or a suitable text tower."""

@@ -7,7 +7,7 @@ import torch
 from pydantic import Field, PositiveInt
 from torch import nn
 
-from quorate.schemas.base import Frozen
+from quorate.schemas.base import Frozen, Plugin
 from quorate.workers.readout import Cosine
 from quorate.workers.setting import Setting
 
@@ -44,7 +44,7 @@ def _random_matrix(rows: int, columns: int, generator: torch.Generator) -> nn.Pa
     return nn.Parameter(torch.empty(rows, columns).uniform_(-bound, bound, generator=generator))
 
 
-class Residual:
+class Residual(Plugin):
     """A two-layer bottleneck whose output is mixed with the feature at a fixed ratio. Starts nearly as zero-shot."""
 
     paper = "Gao et al., CLIP-Adapter: Better Vision-Language Models with Feature Adapters, arXiv 2110.04544"
@@ -60,8 +60,7 @@ class Residual:
         ratio: Annotated[float, Field(ge=0, le=1)] = 0.2
         reduction: PositiveInt = 4
 
-    def __init__(self, params: Params) -> None:
-        self.params = params
+    params: Params
 
     def build(self, setting: Setting, generator: torch.Generator) -> nn.Module:
         """The model, with 2 D^2 / reduction parameters."""

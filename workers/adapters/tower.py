@@ -3,7 +3,7 @@
 import torch
 from torch import nn
 
-from quorate.schemas.base import Frozen
+from quorate.schemas.base import Frozen, Plugin
 from quorate.workers.adapters._image_tower import Precision, TowerModel, image_tower, parameter_name
 from quorate.workers.setting import Setting
 from quorate.workers.tensors import Tensors
@@ -25,7 +25,7 @@ class Whole(TowerModel):
         return {name: self.get_parameter(parameter_name(name)) for name in self.names}
 
 
-class Tower:
+class Tower(Plugin):
     """All weights of the image tower: full fine-tuning, the baseline for adapters.
 
     The whole tower is sent, hundreds of times as much as an adapter. Every step passes through it, and training needs
@@ -43,8 +43,7 @@ class Tower:
 
         precision: Precision = "fp32"
 
-    def __init__(self, params: Params) -> None:
-        self.params = params
+    params: Params
 
     def build(self, setting: Setting, generator: torch.Generator) -> nn.Module:
         """The model with a copy of the tower's weights. Raises ConfigError if the backbone has no trainable tower."""
