@@ -1,5 +1,7 @@
 """Zero-shot CLIP's readout, the last layer of every model that keeps the class texts."""
 
+from collections.abc import Callable
+
 import torch
 from torch import nn
 from torch.nn import functional
@@ -12,6 +14,7 @@ class Cosine(nn.Module):
     """
 
     texts: torch.Tensor
+    __call__: Callable[..., torch.Tensor]  # torch declares that it returns Any
 
     def __init__(self, texts: torch.Tensor, scale: float) -> None:
         super().__init__()

@@ -59,8 +59,7 @@ class TowerModel(nn.Module):
         weights = self.trained_weights(device) if torch.is_grad_enabled() else on_device(self.weights(), device)
         with repeatable_attention(device), bf16(device) if self.precision == "bf16" else nullcontext():
             features = self.features(x.to(device), weights)
-        logits: torch.Tensor = self.readout(features.float().to(x.device))
-        return logits
+        return self.readout(features.float().to(x.device))
 
     def features(self, x: torch.Tensor, weights: Tensors) -> torch.Tensor:
         """The output of the tower with these weights, (B, D). Everything is on the tower's device."""

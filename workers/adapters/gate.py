@@ -32,13 +32,11 @@ class AttentionGate(nn.Module):
 
     def forward(self, x: torch.Tensor) -> torch.Tensor:
         """Features (B, D) -> logits (B, K)."""
-        logits: torch.Tensor = self.readout(self.attention(x) * x)
-        return logits
+        return self.readout(self.attention(x) * x)
 
     def from_hidden(self, x: torch.Tensor, outputs: torch.Tensor) -> torch.Tensor:
         """As `forward`, if the first layer has these outputs."""
-        logits: torch.Tensor = self.readout(torch.softmax(self.gate(torch.tanh(outputs)), dim=1) * x)
-        return logits
+        return self.readout(torch.softmax(self.gate(torch.tanh(outputs)), dim=1) * x)
 
 
 def for_gate(recipe: Recipe, setting: Setting) -> Recipe:

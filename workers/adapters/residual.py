@@ -35,8 +35,7 @@ class Bottleneck(nn.Module):
 
     def forward(self, x: torch.Tensor) -> torch.Tensor:
         """Features (B, D) -> logits (B, K)."""
-        logits: torch.Tensor = self.readout(self.adapted(x))
-        return logits
+        return self.readout(self.adapted(x))
 
 
 def _random_matrix(rows: int, columns: int, generator: torch.Generator) -> nn.Parameter:

@@ -99,8 +99,7 @@ class _Clip(nn.Module):
 
     def forward(self, x: torch.Tensor) -> torch.Tensor:
         device = next(self.tower.parameters(), x).device
-        scores: torch.Tensor = self.readout(self.tower(x.to(device)).to(x.device))
-        return scores
+        return self.readout(self.tower(x.to(device)).to(x.device))
 
 
 def _function(name: str, classes: Sequence[str]) -> Callable[[torch.Tensor], Any]:

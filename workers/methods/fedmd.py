@@ -200,8 +200,7 @@ class Exchange(nn.Module):
 
     def forward(self, x: torch.Tensor) -> torch.Tensor:
         """Zero-shot: (B, D) -> (B, K)."""
-        logits: torch.Tensor = self.readout(x)
-        return logits
+        return self.readout(x)
 
 
 class MeanScores(Fold):

@@ -24,8 +24,7 @@ class WithLogOdds(nn.Module):
 
     def forward(self, x: torch.Tensor) -> torch.Tensor:
         """Features (B, D) -> logits (B, K)."""
-        logits: torch.Tensor = self.readout(x)
-        return logits + functional.linear(functional.normalize(x, dim=1), self.weight, self.bias)
+        return self.readout(x) + functional.linear(functional.normalize(x, dim=1), self.weight, self.bias)
 
 
 class Gda(SumOfMoments):

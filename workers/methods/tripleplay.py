@@ -50,8 +50,7 @@ class SelfAttention(nn.Module):
         query, key, value = self.query(tokens), self.key(tokens), self.value(tokens)
         attention = torch.softmax(query @ key.mT / math.sqrt(query.shape[-1]), dim=-1)
         h = x + (attention @ value).flatten(1)
-        logits: torch.Tensor = self.readout(h + self.outer(torch.relu(self.inner(h))))
-        return logits
+        return self.readout(h + self.outer(torch.relu(self.inner(h))))
 
 
 class Map(nn.Module):
@@ -66,8 +65,7 @@ class Map(nn.Module):
 
     def forward(self, x: torch.Tensor) -> torch.Tensor:
         """Features (B, D) -> logits (B, K)."""
-        logits: torch.Tensor = self.readout(self.map(x))
-        return logits
+        return self.readout(self.map(x))
 
 
 ADAPTERS = {"gate": AttentionGate, "sdpa": SelfAttention, "linear": Map}
