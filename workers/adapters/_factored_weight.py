@@ -82,17 +82,10 @@ def _attention(x: torch.Tensor, *args: Any) -> torch.Tensor:
     """x: (L, B, D). The result has the same shape."""
     _, _, _, heads, in_weight, in_bias, *_, out_weight, out_bias = args
     length, count, _ = x.shape
-    query, key, value = (
-        t.reshape(length, count, heads, -1).permute(1, 2, 0, 3) for t in _project(x, in_weight, in_bias).chunk(3, dim=2)
-    )
+    parts = functional.linear(x, in_weight, in_bias).chunk(3, dim=2)
+    query, key, value = (t.reshape(length, count, heads, -1).permute(1, 2, 0, 3) for t in parts)
     found = functional.scaled_dot_product_attention(query, key, value)
-    return _project(found.permute(2, 0, 1, 3).reshape(x.shape), out_weight, out_bias)
-
-
-def _project(x: torch.Tensor, weight: torch.Tensor, bias: torch.Tensor | None) -> torch.Tensor:
-    if isinstance(weight, FactoredWeight):
-        return _linear(x, weight, bias)
-    return functional.linear(x, weight, bias)
+    return functional.linear(found.permute(2, 0, 1, 3).reshape(x.shape), out_weight, out_bias)
 
 
 _FACTS = {getattr(torch.Tensor, name).__get__ for name in ("dtype", "device", "shape")}

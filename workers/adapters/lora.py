@@ -48,7 +48,7 @@ class LowRank(TowerModel):
 
     def weights(self) -> Tensors:
         """The changed matrices."""
-        return {name: self._weight(name) for name in self.names}
+        return {name: self._factored(name).whole for name in self.names}
 
     def trained_weights(self, device: torch.device) -> Tensors:
         """The same, without computing the matrices where layers can do without."""
@@ -59,9 +59,6 @@ class LowRank(TowerModel):
         if self.frozen and self.frozen.applies_to(x):
             return self.frozen.features(x, weights)
         return super().features(x, weights)
-
-    def _weight(self, name: str) -> torch.Tensor:
-        return self._factored(name).whole
 
     def _factored(self, name: str) -> FactoredWeight:
         weight = self.base(name)
