@@ -347,10 +347,9 @@ def epoch(examples: Examples, recipe: Recipe, generator: torch.Generator) -> lis
 
 def batches(count: int, recipe: Recipe, generator: torch.Generator) -> Iterator[torch.Tensor]:
     """One epoch: the indices below `count` in random order, `recipe.batch` at a time; the last batch may be smaller."""
-    order = torch.randperm(count, generator=generator)
-    for start in range(0, count, recipe.batch):
-        if min(recipe.batch, count - start) >= recipe.smallest:
-            yield order[start : start + recipe.batch]
+    for batch in torch.split(torch.randperm(count, generator=generator), recipe.batch):
+        if len(batch) >= recipe.smallest:
+            yield batch
 
 
 def accuracy(module: nn.Module, examples: Examples) -> float:

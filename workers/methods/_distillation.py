@@ -3,6 +3,7 @@
 import math
 from collections.abc import Iterator, Sequence
 from functools import partial
+from itertools import chain
 
 import torch
 from pydantic import PositiveFloat, PositiveInt
@@ -14,7 +15,7 @@ from quorate.workers.device import within_memory
 from quorate.workers.method import Merged
 from quorate.workers.optimiser import Adam
 from quorate.workers.tensors import Tensors
-from quorate.workers.training import TargetLoss
+from quorate.workers.training import Recipe, TargetLoss, batches
 
 
 class Teaching(Frozen):
@@ -82,15 +83,10 @@ def distil(
     """
     optimiser = Adam(student.parameters(), lr=lr)
     batch_loss = TargetLoss(student, partial(divergence, temperature=temperature))
-    for step, chosen in zip(range(steps), _batches(len(x), batch, generator), strict=False):
+    epochs = (batches(len(x), Recipe(batch=batch), generator) for _ in range(steps))
+    for step, chosen in zip(range(steps), chain.from_iterable(epochs), strict=False):
         optimiser.lr = lr * (1 + math.cos(math.pi * step / steps)) / 2
         optimiser.zero_grad()
         loss = batch_loss.backward(x[chosen], teacher[chosen])
         optimiser.step()
         yield float(loss)
-
-
-def _batches(count: int, batch: int, generator: torch.Generator) -> Iterator[torch.Tensor]:
-    while count:
-        order = torch.randperm(count, generator=generator)
-        yield from (order[start : start + batch] for start in range(0, count, batch))

@@ -142,11 +142,9 @@ class FedLalr(LocalTraining):
         return replace(update, metrics=update.metrics | {"rate": float(rate)})
 
     def _optimiser(self, module: nn.Module, incoming: Tensors) -> AmsGrad:
-        first, second = [], []
-        for name, p in module.named_parameters():
-            m, v = incoming.get(FIRST + name), incoming.get(SECOND + name)
-            first.append(torch.zeros_like(p) if m is None else m.clone())
-            second.append(torch.full_like(p, self.params.eps**2) if v is None else v.clone())
+        named, least = list(module.named_parameters()), self.params.eps**2
+        first = [incoming.get(FIRST + name, torch.zeros_like(p)).clone() for name, p in named]
+        second = [incoming.get(SECOND + name, torch.full_like(p, least)).clone() for name, p in named]
         return AmsGrad(module.parameters(), first, second, lr=self.params.lr, betas=self.params.betas)
 
     def merge(self, state: State, folded: Mapping[str, Tensors], server_lr: float) -> State:
