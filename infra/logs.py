@@ -42,15 +42,7 @@ def setup(level: str = "info", *, json: bool = False, stream: TextIO | None = No
     pool.handlers[:], pool.propagate = [handler], False
     pool.setLevel(logging.WARNING)
     logging.captureWarnings(True)
-    structlog.configure(
-        processors=[
-            structlog.stdlib.filter_by_level,
-            *shared,
-            structlog.stdlib.ProcessorFormatter.wrap_for_formatter,
-        ],
-        logger_factory=structlog.stdlib.LoggerFactory(),
-        wrapper_class=structlog.stdlib.BoundLogger,
-    )
+    _configure(*shared, structlog.stdlib.ProcessorFormatter.wrap_for_formatter)
 
 
 def set_up_library() -> None:
@@ -62,14 +54,13 @@ def set_up_library() -> None:
         return
     ours = logging.getLogger("quorate")
     ours.setLevel(ours.level or logging.ERROR)
+    console = structlog.dev.ConsoleRenderer(colors=False)
+    _configure(structlog.contextvars.merge_contextvars, structlog.processors.format_exc_info, _redact, console)
+
+
+def _configure(*processors: Processor) -> None:
     structlog.configure(
-        processors=[
-            structlog.stdlib.filter_by_level,
-            structlog.contextvars.merge_contextvars,
-            structlog.processors.format_exc_info,
-            _redact,
-            structlog.dev.ConsoleRenderer(colors=False),
-        ],
+        processors=[structlog.stdlib.filter_by_level, *processors],
         logger_factory=structlog.stdlib.LoggerFactory(),
         wrapper_class=structlog.stdlib.BoundLogger,
     )
