@@ -7,6 +7,7 @@ only have grants.
 import os
 import time
 from collections.abc import Iterator
+from contextlib import suppress
 from pathlib import Path
 from typing import Literal, Protocol
 from urllib.parse import quote, unquote, urlsplit
@@ -14,7 +15,7 @@ from urllib.parse import quote, unquote, urlsplit
 from pydantic import SecretStr
 
 from quorate.infra import presigned
-from quorate.infra.files import move_once, open_regular, write_whole
+from quorate.infra.files import move_once, open_regular, os_errors, write_whole
 from quorate.schemas.base import digest
 from quorate.schemas.errors import BlobCorrupt, BlobError, BlobExists, BlobMissing, GrantRefused
 from quorate.schemas.messages import BlobRef, Grant, Ref, UploadTarget
@@ -122,12 +123,8 @@ class FileBlobs:
     def delete(self, *keys: str) -> None:
         """As BlobStore."""
         for key in keys:
-            try:
+            with os_errors(BlobError, key), suppress(FileNotFoundError):
                 os.unlink(self._path(key))
-            except FileNotFoundError:
-                pass
-            except OSError as e:
-                raise BlobError(f"{key}: {e.strerror}") from e
 
     def keys(self, prefix: str) -> Iterator[str]:
         """As BlobStore."""

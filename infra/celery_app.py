@@ -247,20 +247,14 @@ def _watch(handler: TaskHandler) -> None:
 
 def _report_waiting(handler: TaskHandler, fresh: "SimpleQueue[str]") -> None:
     while True:
-        try:
-            ids = {fresh.get(timeout=REPORT_EVERY_S)}
-        except Empty:
-            ids = set()
-        for id in ids | _waiting():
+        ids = set()
+        with contextlib.suppress(Empty):
+            ids.add(fresh.get(timeout=REPORT_EVERY_S))
+        with contextlib.suppress(RuntimeError):  # a set changed during the iteration, so try again next time
+            ids |= {request.id for request in set(state.reserved_requests) - set(state.active_requests)}
+        for id in ids:
             with contextlib.suppress(ValueError):  # not a task of Quorate
                 handler.beat(*split_id(id))
-
-
-def _waiting() -> set[str]:
-    try:
-        return {request.id for request in set(state.reserved_requests) - set(state.active_requests)}
-    except RuntimeError:  # the set changed during the iteration, so try again next time
-        return set()
 
 
 def _child() -> int:

@@ -30,7 +30,11 @@ def tunnel(host: str, port: int) -> socket.socket | None:
         return None
     connection = http.client.HTTPConnection(_proxy.hostname or "", _proxy.port or 80, timeout=TIMEOUT_S)
     target = f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
-    connection.set_tunnel(host, port, {"Host": target, **_authorization(_proxy)})
+    headers = {"Host": target}
+    if _proxy.username is not None:
+        credentials = unquote(f"{_proxy.username}:{_proxy.password or ''}")
+        headers["Proxy-Authorization"] = f"Basic {base64.b64encode(credentials.encode()).decode()}"
+    connection.set_tunnel(host, port, headers)
     try:
         connection.connect()
     except (OSError, http.client.HTTPException) as e:
@@ -47,13 +51,6 @@ def proxy_error(error: BaseException | None) -> str:
         inner = next((a for a in error.args if isinstance(a, BaseException)), None)  # as urllib3 nests them
         error = inner or error.__cause__ or error.__context__
     return str(error or "")
-
-
-def _authorization(proxy: SplitResult) -> dict[str, str]:
-    if proxy.username is None:
-        return {}
-    credentials = unquote(f"{proxy.username}:{proxy.password or ''}")
-    return {"Proxy-Authorization": f"Basic {base64.b64encode(credentials.encode()).decode()}"}
 
 
 def _reason(error: Exception) -> str:

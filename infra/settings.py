@@ -36,12 +36,6 @@ _REDIS = re.compile(r"(rediss?://[^/?#]+(/[0-9]*/*)?|unix://[^/?#]*/[^?#]+)(\?([
 """A `/`, `?` or `#` in a password would end the host part of the URL early."""
 
 
-def _s3(url: str) -> str:
-    if not _port_is_right(url) or not urlsplit(url).hostname or not re.fullmatch("[^/]+", _bucket(url)):
-        raise ValueError("an S3 URL looks like http://HOST:PORT/BUCKET, with a valid port")
-    return url
-
-
 def _endpoint(url: str) -> str:
     if url and not (_port_is_right(url) and urlsplit(url).scheme in ("http", "https") and urlsplit(url).hostname):
         raise ValueError("the address of the S3 as workers see it looks like http://HOST:PORT or https://HOST:PORT")
@@ -105,8 +99,9 @@ def _url(url: str, schemes: tuple[str, ...]) -> str:
     if scheme == "file" and not rest:
         raise ValueError("must name a folder, e.g. file:.quorate/blobs")
     url = f"{scheme}:{rest}"
-    if scheme in ("http", "https"):
-        return _s3(url)
+    is_s3 = scheme in ("http", "https")
+    if is_s3 and not (_port_is_right(url) and urlsplit(url).hostname and re.fullmatch("[^/]+", _bucket(url))):
+        raise ValueError("an S3 URL looks like http://HOST:PORT/BUCKET, with a valid port")
     return redis_url(url) if scheme in REDIS else url
 
 

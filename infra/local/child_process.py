@@ -43,12 +43,11 @@ class Child:
     def stop(self, within_s: float = STOPS_WITHIN_S) -> None:
         """Send SIGTERM, and SIGKILL if the process does not end in time. Returns when it has ended."""
         self.terminate()
-        if self.process.poll() is None:
-            try:
-                self.process.wait(within_s)
-            except subprocess.TimeoutExpired:
-                self.process.kill()
-                self.process.wait()
+        try:
+            self.process.wait(within_s)
+        except subprocess.TimeoutExpired:
+            self.process.kill()
+            self.process.wait()
         if self.temporary is not None:
             shutil.rmtree(self.temporary, ignore_errors=True)
 
