@@ -17,6 +17,7 @@ from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.simulation.simulator import Simulator
 from quorate.schemas.base import derive
 from quorate.schemas.errors import QuorumError
+from quorate.schemas.events import Problem, ResentEvent, Update, of_type
 from quorate.schemas.experiment import Rounds
 from quorate.schemas.messages import ALL, OVERDUE, BlobRef
 from quorate.schemas.run_records import Commit, LedgerEntry, OpenTask
@@ -99,9 +100,10 @@ class Scheduler:
 
         Tasks that were sent again count too: if no worker can do a task, each says so once, and then it just expires.
         """
-        events = self.state.journal.events
-        gone = [e for e in events if e.event == "resent" or (e.event in ("lost", "rejected") and e.client in clients)]
-        reasons = Counter(str(event.facts["reason"]) for event in gone)
+        reasons = Counter[str]()
+        for event, facts in of_type(self.state.journal.events, Problem):
+            if isinstance(facts, ResentEvent) or (isinstance(facts, Update) and event.client in clients):
+                reasons[facts.reason] += 1
         return f"; the reason most often given: {reasons.most_common(1)[0][0][:300]}" if reasons else ""
 
     def _evaluates(self, version: int) -> bool:

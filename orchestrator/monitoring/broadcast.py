@@ -3,6 +3,7 @@
 from collections import Counter
 from collections.abc import Callable, Iterable
 
+from quorate.schemas.events import JoinedEvent, facts_of
 from quorate.schemas.run_records import Event
 
 FIRST_EVENTS = ("started", "described", "joined")
@@ -39,12 +40,11 @@ class Broadcast:
     def _is_new(self, event: Event) -> bool:
         if event.event in ("loaded", "away", "waiting"):
             return True
-        if event.event in FIRST_EVENTS:  # each happens once per run or site, but every restart repeats it
-            first = (event.event, str(event.facts.get("site", "")))
-            new = first not in self.first_events
-            self.first_events.add(first)
-            return new
         key = _key(event)
+        if event.event in FIRST_EVENTS:  # each happens once per run or site, but every restart repeats it
+            new = key not in self.first_events
+            self.first_events.add(key)
+            return new
         self.produced[key] += 1
         new = self.produced[key] > self.passed[key]
         self.passed[key] = max(self.passed[key], self.produced[key])
@@ -60,5 +60,8 @@ class Broadcast:
 
 
 def _key(event: Event) -> tuple[str, ...]:
-    facts = (str(event.facts.get(name, "")) for name in ("task", "attempt", "reason"))
-    return (event.event, str(event.version), str(event.client), *facts)
+    facts = facts_of(event)
+    if event.event in FIRST_EVENTS:
+        return event.event, facts.site if isinstance(facts, JoinedEvent) else ""
+    told = facts.model_dump(include={"task", "attempt", "reason"})
+    return event.event, str(event.version), str(event.client), *map(str, told.values())
