@@ -24,7 +24,7 @@ from quorate.orchestrator.monitoring.broadcast import Broadcast
 from quorate.orchestrator.reports import summary
 from quorate.orchestrator.storage import keys, more_versions, personal_models
 from quorate.orchestrator.storage.cleanup import sweep
-from quorate.orchestrator.storage.commits import LARGEST_EXPERIMENT, Commits
+from quorate.orchestrator.storage.commits import LARGEST_EXPERIMENT, Commits, put_once
 from quorate.orchestrator.storage.lease import Lease, LeasedBlobs
 from quorate.orchestrator.storage.migration import migrated
 from quorate.orchestrator.storage.outages import TRANSIENT, Backoff, with_retries
@@ -131,12 +131,8 @@ def store_experiment(experiment: Experiment, runtime: Runtime, run: str) -> None
 
     Raises ConfigError if the run was started with another experiment.
     """
-    key = keys.experiment(run)
-    try:
-        runtime.blobs.read(key, limit=LARGEST_EXPERIMENT)  # before the write, because some stores would overwrite it
-    except BlobMissing:
-        with contextlib.suppress(BlobExists):
-            runtime.blobs.put(key, canonical(experiment), if_absent=True)
+    if _stored(runtime, run) is None:  # read before the write, because some stores would overwrite it
+        put_once(runtime.blobs, keys.experiment(run), canonical(experiment))
     known = stored_experiment(runtime, run)
     if _is_same(known, experiment):
         return

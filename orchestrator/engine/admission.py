@@ -166,8 +166,9 @@ class Admission:
             self.state.journal.record("rejected", at, state.version, result.client, **facts)
             return
         accepted, lag = state.accept(task, result, at), state.lag(task)
-        if not task.stacked:
-            self._keep(accepted, checked)
+        if not task.stacked and self.used + size(checked) <= BUDGET:
+            self.kept[accepted.update.key] = checked
+            self.used += size(checked)
         facts |= {"weight": result.weight, "lag": lag, "metrics": result.metrics}
         self.state.journal.record("late" if lag else "accepted", at, state.version, result.client, **facts)
 
@@ -204,16 +205,10 @@ class Admission:
 
     def _update_bytes(self, task: OpenTask, result: ClientResult, form: Tensors) -> int:
         """An update's size or share of a stack, at most the largest allowed; 0 if its client may not write there."""
-        blob = result.update
-        own = blob is not None and result.client in task.clients
-        if blob is None or not own or not keys.is_upload(blob, self.commits.run, "updates", task, result.client):
+        blob, is_asked = result.update, result.client in task.clients
+        if blob is None or not is_asked or not keys.is_upload(blob, self.commits.run, "updates", task, result.client):
             return 0
         return min(blob.size // len(task.clients) if task.stacked else blob.size, largest(form))
-
-    def _keep(self, accepted: Accepted, tensors: Tensors) -> None:
-        if self.used + size(tensors) <= BUDGET:
-            self.kept[accepted.update.key] = tensors
-            self.used += size(tensors)
 
     def _record_loss(self, task: OpenTask, client: str, at: float, reason: str) -> None:
         if task.kind == "train":

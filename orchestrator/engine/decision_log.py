@@ -65,7 +65,9 @@ class DecisionLog:
 
     def decide(self, decision: Decision) -> None:
         """Write a decision into the stream, with what was known when it was made; then apply it."""
-        at = self._log(decision)
+        at = self.runtime.bus.clock.now()
+        made = decision.model_copy(update={"seen": self.state.cursor, "at": at})
+        self.runtime.stream.append(self.publisher.run, "decision", made.model_dump_json())
         self.apply(decision, at)
 
     def ask(self, tasks: tuple[OpenTask, ...], group: str = ALL) -> None:
@@ -107,12 +109,6 @@ class DecisionLog:
         self.decide(Closed(version=state.version, group=group, counted=counted, without=without))
         if refining := state.closing.get(group):
             self.send([state.open[refining.task_id]])
-
-    def _log(self, decision: Decision) -> float:
-        at = self.runtime.bus.clock.now()
-        made = decision.model_copy(update={"seen": self.state.cursor, "at": at})
-        self.runtime.stream.append(self.publisher.run, "decision", made.model_dump_json())
-        return at
 
     def _publish(self, task: OpenTask) -> bool:
         model = None if task.kind == "describe" else self.state.model_blobs[task.base][task.group]

@@ -96,18 +96,14 @@ class Loop:
         """Replay, if a commit was loaded; then evaluate, ask, close or listen, once. False if nothing is left to do."""
         self.replay()
         with self._adopting():
-            return self._step()
-        return True
-
-    def _step(self) -> bool:
-        self.scheduler.evaluate()
-        if not self.state.has_last_version():
-            self.drain()
-            self._take_turn()
-        elif any(task.kind == "evaluate" for task in self.state.open.values()):
-            self._listen(self.state.open.next_due())
-        else:
-            return False
+            self.scheduler.evaluate()
+            if not self.state.has_last_version():
+                self.drain()
+                self._take_turn()
+            elif any(task.kind == "evaluate" for task in self.state.open.values()):
+                self._listen(self.state.open.next_due())
+            else:
+                return False
         return True
 
     # --- after a restart, or when another loop was faster

@@ -42,10 +42,13 @@ class Registration:
 
     def receive(self, manifest: Manifest) -> None:
         """Handle the answer of a late site: it joins, or is refused."""
-        task = self.state.open[manifest.task_id]
-        found = received(self.blobs, self.state.commit.run, task, manifest)
-        refused = found if isinstance(found, str) else self._objection(found)
-        self._join(task, None if refused or isinstance(found, str) else found, refused)
+        task, commit = self.state.open[manifest.task_id], self.state.commit
+        found = received(self.blobs, commit.run, task, manifest)
+        if isinstance(found, str):
+            return self._join(task, None, found)
+        agreed = Setting.model_validate_json(self.blobs.get(commit.setting))
+        refused = objection(found, commit.descriptions, fingerprint=agreed.fingerprint, classes=agreed.classes or ())
+        self._join(task, None if refused else found, refused)
 
     def fail(self, failure: TaskFailure) -> None:
         """Refuse a site that says it cannot take part."""
@@ -56,11 +59,6 @@ class Registration:
         self.decisions.decide(
             Joined(version=version, task_id=task.task_id, site=site, description=found, refused=refused[:500])
         )
-
-    def _objection(self, found: Description) -> str:
-        commit = self.state.commit
-        agreed = Setting.model_validate_json(self.blobs.get(commit.setting))
-        return objection(found, commit.descriptions, fingerprint=agreed.fingerprint, classes=agreed.classes or ())
 
 
 def sites_joined_later(known: Collection[str], last: Commit) -> list[Event]:

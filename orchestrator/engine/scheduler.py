@@ -68,9 +68,10 @@ class Scheduler:
 
         Sites get the last version even if they do not evaluate it.
         """
-        wanted = (self.state.version, len(self.state.commit.descriptions))  # a late site is evaluated too
-        is_due = self._evaluates(self.state.version)
-        if wanted == self.evaluated or not (is_due or (self.plan.experiment.sites and self.state.has_last_version())):
+        spec, version, is_last = self.plan.experiment.evaluate, self.state.version, self.state.has_last_version()
+        wanted = (version, len(self.state.commit.descriptions))  # a late site is evaluated too
+        is_due = version == 0 or (is_last and spec.final) or (spec.every and version % spec.every == 0)
+        if wanted == self.evaluated or not (is_due or (self.plan.experiment.sites and is_last)):
             return
         self.evaluated = wanted
         tasks = evaluation_tasks(self.state, self.state.commit, self.clock.now())
@@ -85,11 +86,12 @@ class Scheduler:
         ledger = {c: entry for c, entry in sorted(self.state.ledger.entries.items()) if self.state.group_of(c) == group}
         asked = [f"{client} ({_outcomes(entry)})" for client, entry in ledger.items()]
         more = f" and {len(asked) - NAMED} more" if len(asked) > NAMED else ""
-        why = self._why(ledger)
+        why, progress = self._why(ledger), self.state.progress(group)
+        few = " of too few owners" if progress.clients_needed and progress.accepted >= spec.floor else ""
         has_hint = why.endswith(")") and not why.endswith(" attempts)") and OVERDUE not in why
         hint = "lower rounds.floor, raise rounds.deadline_s, or see in the ledger which clients are lost"
         return QuorumError(
-            f"version {version} of run {run} got {_got(self.state.progress(group), spec.floor)}, at least {spec.floor} "
+            f"version {version} of run {run} got {progress.accepted} updates{few}, at least {spec.floor} "
             f"are needed, and asking {spec.retries} times more did not help; "
             f"asked so far: {', '.join(asked[:NAMED]) or 'nobody, because none was present'}{more}{why}",
             hint="" if has_hint else hint,
@@ -106,10 +108,6 @@ class Scheduler:
                 reasons[facts.reason] += 1
         return f"; the reason most often given: {reasons.most_common(1)[0][0][:300]}" if reasons else ""
 
-    def _evaluates(self, version: int) -> bool:
-        spec, last = self.plan.experiment.evaluate, self.state.has_last_version()
-        return version == 0 or (last and spec.final) or bool(spec.every and version % spec.every == 0)
-
     def _away(self) -> dict[str, float]:
         return self.simulator.away(self.state.roster.sites, self.clock.now())
 
@@ -120,11 +118,6 @@ class Scheduler:
         random = Random(derive(self.plan.experiment.seed, current.base, "select", current.batches, *more))
         there = set(free)
         return [c for c in dict.fromkeys(self.plan.selector.pick(free, budget, random)) if c in there][:budget]
-
-
-def _got(progress: Progress, floor: int) -> str:
-    few = " of too few owners" if progress.clients_needed and progress.accepted >= floor else ""
-    return f"{progress.accepted} updates{few}"
 
 
 def _outcomes(entry: LedgerEntry) -> str:

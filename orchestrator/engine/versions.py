@@ -5,6 +5,7 @@ Decides neither when a round closes nor what it counts (engine.round_rule, engin
 
 import time
 from collections import Counter
+from dataclasses import dataclass, field
 
 from quorate.orchestrator.engine import increments
 from quorate.orchestrator.engine.admission import Admission
@@ -24,21 +25,19 @@ from quorate.schemas.run_records import Accepted, Commit
 from quorate.workers.method import State
 
 
+@dataclass(eq=False)
 class Versions:
     """From one commit to the next."""
 
-    def __init__(
-        self,
-        plan: Plan,
-        commits: Commits,
-        state: RunState,
-        admission: Admission,
-        aggregation: Aggregation,
-        *,
-        protected: ProtectedRounds | None = None,
-    ) -> None:
-        self.plan, self.commits, self.state, self.spec = plan, commits, state, plan.experiment.rounds
-        self.admission, self.aggregation, self.protected = admission, aggregation, protected
+    plan: Plan
+    commits: Commits
+    state: RunState
+    admission: Admission
+    aggregation: Aggregation
+    protected: ProtectedRounds | None = field(default=None, kw_only=True)
+
+    def __post_init__(self) -> None:
+        self.spec = self.plan.experiment.rounds
 
     def load(self, commit: Commit) -> None:
         """Load the state of a commit. Raises BlobError."""
