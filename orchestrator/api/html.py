@@ -29,6 +29,4 @@ def table(rows: Sequence[Mapping[str, Any]], columns: Iterable[str]) -> str:
 
 
 def _cell(name: str, value: Any) -> str:
-    if value is None:
-        return "–"
-    return percent(value) if name in SHARES else str(value)
+    return percent(value) if value is None or name in SHARES else str(value)

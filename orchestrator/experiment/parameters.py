@@ -80,13 +80,10 @@ def _parts(described: type[BaseModel], model: type[BaseModel]) -> list[str]:
 
 
 def _default(field: Mapping[str, Any]) -> str | None:
-    return json.dumps(_short(field["default"]), ensure_ascii=False) if "default" in field else None
-
-
-def _short(value: Any) -> Any:
-    """A plugin without parameters is written as its name."""
-    plugin = isinstance(value, dict) and value.keys() == {"name", "params"} and not value["params"]
-    return value["name"] if plugin else value
+    """The default as JSON. A plugin without parameters is written as its name."""
+    value: Any = field.get("default")
+    is_name = isinstance(value, dict) and value.keys() == {"name", "params"} and not value["params"]
+    return json.dumps(value["name"] if is_name else value, ensure_ascii=False) if "default" in field else None
 
 
 def _values(field: Mapping[str, Any], definitions: Mapping[str, Any]) -> str:

@@ -249,9 +249,7 @@ class ProgressDisplay(LiveDisplay):
         self.console.quiet = quiet
 
     def _print_once(self, kind: str, reason: str, text: str) -> None:
-        if self.verbose:
-            self._print(text)
-        elif reason not in self.shown_reasons[kind]:
+        if self.verbose or reason not in self.shown_reasons[kind]:
             self.shown_reasons[kind].add(reason)
             self._print(text)
 

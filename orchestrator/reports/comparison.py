@@ -2,9 +2,8 @@
 
 import re
 import string
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
-from itertools import pairwise
 from statistics import fmean
 from typing import Any
 
@@ -155,11 +154,6 @@ def _difference(name: str, minus: str, by_seed: Mapping[str, Seeds]) -> Differen
     return Difference(group=name, minus=minus, estimates=_estimates(paired))
 
 
-def _differing(settings: Mapping[str, Any], groups: Iterable[Mapping[str, Any]]) -> dict[str, Any]:
+def _differing(settings: Mapping[str, Any], groups: Collection[Mapping[str, Any]]) -> dict[str, Any]:
     """Those settings that are not the same in all groups."""
-    every, absent = list(groups), object()
-    return {
-        path: value
-        for path, value in settings.items()
-        if any(one.get(path, absent) != other.get(path, absent) for one, other in pairwise(every))
-    }
+    return {path: value for path, value in settings.items() if any((path, value) not in g.items() for g in groups)}

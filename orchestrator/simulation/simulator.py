@@ -122,10 +122,7 @@ class _Changes:
 
     def stays(self, at: float) -> tuple[bool, float]:
         """Whether the client is present, and until when that stays so."""
-        while not self.known or self.known[-1] <= at:
-            following = next(self.more, None)
-            if following is None:
-                break
+        while (not self.known or self.known[-1] <= at) and (following := next(self.more, None)) is not None:
             self.known.append(following)
         passed = bisect_right(self.known, at)
         return passed % 2 == 1, self.known[passed] if passed < len(self.known) else inf
