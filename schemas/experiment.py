@@ -74,7 +74,7 @@ class Model(Frozen):
     classes: null stands for the classes of all clients, sorted.
     """
 
-    fit: Fit | None = Field(default=None, exclude_if=operator.not_)  # first, because `_apply_fit` reads it
+    fit: Fit | None = Field(default=None, exclude_if=operator.not_)  # first, because `_complete` reads it
     backbone: Choice = Field(default=Choice(name="tiny"), validate_default=True)
     prompts: tuple[str, ...] = ("a picture of a {}",)
     classes: tuple[Label, ...] | None = None
@@ -86,27 +86,18 @@ class Model(Frozen):
 
     @field_validator("backbone")
     @classmethod
-    def _accept_hub_name(cls, backbone: Choice) -> Choice:
+    def _complete(cls, backbone: Choice, info: ValidationInfo) -> Choice:
         if re.fullmatch(HUB_NAME, backbone.name):
-            return Choice(name="open_clip", params={**backbone.params, "repo": backbone.name})
-        return backbone
-
-    @field_validator("backbone")
-    @classmethod
-    def _apply_fit(cls, backbone: Choice, info: ValidationInfo) -> Choice:
+            backbone = Choice(name="open_clip", params={**backbone.params, "repo": backbone.name})
         return with_fit(backbone, info.data.get("fit"))
 
     @model_validator(mode="after")
-    def _check_classes(self) -> Self:
+    def _check_texts(self) -> Self:
         if self.classes is not None:
             if len(set(self.classes)) < max(1, len(self.classes)):
                 raise ValueError("name at least two classes, each once")
             if clash := alike(self.classes):
                 raise ValueError("classes {!r} and {!r} differ in {} only".format(*clash, difference(*clash)))
-        return self
-
-    @model_validator(mode="after")
-    def _check_prompts(self) -> Self:
         if not self.prompts or any("{}" not in p for p in self.prompts):
             raise ValueError("each prompt needs a {} where the class name goes")
         return self
@@ -287,21 +278,13 @@ class Experiment(Frozen):
         return {} if value is True else None if value is False else value
 
     @model_validator(mode="after")
-    def _check_single_class(self) -> Self:
+    def _check_combination(self) -> Self:
         if len(self.model.classes or ()) == 1 and self.objective != "multi_label":
             raise ValueError("model: name at least two classes, each once")
-        return self
-
-    @model_validator(mode="after")
-    def _check_data_source(self) -> Self:
         if (self.data is None) == (self.sites is None):
             raise ValueError("give either `data` (the pool runs all clients) or `sites` (each owner has its own data)")
         if self.sites is not None and len(set(self.sites)) < max(1, len(self.sites)):
             raise ValueError("name at least one site, each once")
-        return self
-
-    @model_validator(mode="after")
-    def _check_evaluate(self) -> Self:
         if self.objective == "captions" and (self.evaluate.counts_validation or self.evaluate.personal):
             raise ValueError("captions have no classes: leave out evaluate.score, thresholds and personal")
         if self.privacy and self.evaluate.thresholds:
