@@ -30,7 +30,14 @@ def setup(level: str = "info", *, json: bool = False, stream: TextIO | None = No
     """
     out = stream or sys.stderr
     as_json = json or not out.isatty()
-    shared = _shared()
+    shared: list[Processor] = [
+        structlog.contextvars.merge_contextvars,
+        structlog.stdlib.add_logger_name,
+        structlog.stdlib.add_log_level,
+        structlog.stdlib.PositionalArgumentsFormatter(),
+        structlog.processors.TimeStamper(fmt="iso", utc=True),
+        _celery_facts,
+    ]
     handler = logging.StreamHandler(out)
     handler.setFormatter(structlog.stdlib.ProcessorFormatter(foreign_pre_chain=shared, processors=_last(as_json)))
     root = logging.getLogger()
@@ -76,17 +83,6 @@ def facts(task: Task | TaskReference) -> dict[str, Any]:
     """The fields that describe a task. For several clients `client` is as in the label, e.g. `client-3+7` for eight."""
     fields = {"run": task.run, "version": task.base, "task_id": task.task_id, "attempt": task.attempt}
     return fields | _from_label(task.label)
-
-
-def _shared() -> list[Processor]:
-    return [
-        structlog.contextvars.merge_contextvars,
-        structlog.stdlib.add_logger_name,
-        structlog.stdlib.add_log_level,
-        structlog.stdlib.PositionalArgumentsFormatter(),
-        structlog.processors.TimeStamper(fmt="iso", utc=True),
-        _celery_facts,
-    ]
 
 
 def _last(as_json: bool) -> list[Processor]:

@@ -116,8 +116,7 @@ class FileState:
 
     def release(self, run: str, owner: str) -> None:
         """As StateStore."""
-        lock = self._locks.pop(run, None)
-        if lock is not None:
+        if (lock := self._locks.pop(run, None)) is not None:
             lock.close()
 
     def flag(self, run: str, name: str) -> None:

@@ -79,14 +79,11 @@ class Relay:
             for id, fields in found.get(inbox(site, EVENTS), ()):
                 self._read[site] = id
                 if event := read_event(fields):
-                    self._pass_on(site, event, monitor)
+                    monitor.publish(site, event)
+                    if event.worker != OLD_WORKER:
+                        self._heard.add(site)
         self._beat_for_old_workers()
         monitor.serve()
-
-    def _pass_on(self, site: str, event: SiteEvent, monitor: Monitor) -> None:
-        monitor.publish(site, event)
-        if event.worker != OLD_WORKER:
-            self._heard.add(site)
 
     def _take_key(self, site: str, fields: dict[str, str]) -> None:
         """Replace the invitation that has signed this request. A repeated request only updates Redis again."""
