@@ -289,12 +289,8 @@ class History:
         status, reason = event.facts["status"], event.facts["reason"]
         if status not in ("finished", "failed", "cancelled") or (status != "finished" and not reason):
             self.report(f"the run ended with status {status!r} and reason {reason!r}")
-        if (
-            status == "finished"
-            and self.tasks
-            and self.version != self.spec.versions
-            and not (self.may_stop and reason)
-        ):
+        has_stopped = self.may_stop and reason
+        if status == "finished" and self.tasks and self.version != self.spec.versions and not has_stopped:
             self.report(f"the run finished at version {self.version} of {self.spec.versions}")
 
 

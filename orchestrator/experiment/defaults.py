@@ -29,17 +29,14 @@ def with_defaults(plan: Plan) -> dict[str, Any]:
 
 
 def _params(plugin: type[Any], choice: Choice, experiment: Experiment) -> dict[str, Any]:
-    params: dict[str, Any] = _plain(parse_input(plugin.Params, choice.params, lambda _: None), experiment)
-    return params
+    return dict(_plain(parse_input(plugin.Params, choice.params, lambda _: None), experiment))
 
 
 def _plain(value: Any, experiment: Experiment, key: str = "") -> Any:
     """A value for YAML. Unlike `model_dump`, it keeps the fields that stored files omit while they are the default."""
     if isinstance(value, Choice) and key == "adapter" and value.name in plugins.names(FAMILIES[key]):
-        return {
-            "name": value.name,
-            "params": _params(plugins.plugin_class(FAMILIES[key], value.name), value, experiment),
-        }
+        adapter = plugins.plugin_class(FAMILIES[key], value.name)
+        return {"name": value.name, "params": _params(adapter, value, experiment)}
     if isinstance(value, AutoSteps):
         value = dict(value) | {"auto_steps": value.is_automatic(experiment)}
     if isinstance(value, BaseModel | dict):

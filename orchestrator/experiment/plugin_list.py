@@ -33,8 +33,7 @@ WIDTH = 120
 
 def as_text() -> str:
     """One line per plugin."""
-    lines = [f"{family:11} {a.name:12} {a.summary}" for family, a in _all()]
-    return "\n".join(lines)
+    return "\n".join(f"{family:11} {a.name:12} {a.summary}" for family, a in _all())
 
 
 def details(name: str) -> str:
