@@ -84,10 +84,9 @@ class Cvlc(Plugin):
         if BITS not in packed or not any(k.startswith(SHAPE) for k in packed):
             return check_dtypes(packed, torch.float32)
         shapes, groups = _shapes(packed, most), _groups(packed)
-        flat, parts = torch.from_numpy(_read(packed, groups, sum(map(math.prod, shapes.values())))), {}
-        for name, shape in shapes.items():
-            parts[name], flat = flat[: math.prod(shape)].reshape(shape), flat[math.prod(shape) :]
-        return parts
+        sizes = [math.prod(shape) for shape in shapes.values()]
+        parts = torch.split(torch.from_numpy(_read(packed, groups, sum(sizes))), sizes)
+        return {name: part.reshape(shape) for (name, shape), part in zip(shapes.items(), parts, strict=True)}
 
 
 def plan(ranked: NDArray[np.float32], budget: int, groups: int, length: int | None = None) -> Plan:
