@@ -11,7 +11,7 @@ import torch
 
 from quorate.infra.clock import VirtualClock
 from quorate.infra.runtime import Runtime
-from quorate.orchestrator.engine.encoding import encode_images
+from quorate.orchestrator.engine.encoding import encode_images, encodes_first
 from quorate.orchestrator.engine.events import adapters, site_warnings
 from quorate.orchestrator.engine.liveness import LivenessMonitor
 from quorate.orchestrator.engine.registration import (
@@ -87,9 +87,8 @@ class Startup:
             self.journal.record("warned", self.clock.now(), 0, reason=reason)
         ref = self.commits.put_setting(canonical(setting))
         state = self.start_from(self.init(ref, descriptions), setting)
-        if self.plan.backbone.is_slow and not self.virtual:
-            needs = partial(self._needs, descriptions)
-            encode_images(descriptions, lambda tasks: self.tasks.ask(tasks, ref, needs=needs), self.clock)
+        if encodes_first(self.plan) and not self.virtual:
+            self._encode(ref, descriptions)
         models = {group: self.commits.put_model(0, tensors) for group, tensors in state.tensors.items()}
         self.lease.renew(0)  # so that a store without this value is one that was emptied
         commit = Commit(
@@ -120,7 +119,7 @@ class Startup:
         )
         found = self._described(asked)
         later = [*self.tasks.open.values(), *self.tasks.expired.values()]
-        if self.plan.backbone.is_slow:  # a site encodes before it answers this task; the one in its queue is ignored
+        if encodes_first(self.plan):  # a site encodes before it answers this task; the one in its queue is ignored
             later = [t.model_copy(update={"task_id": f"v0-invite-{t.site}"}) for t in later]
         self.missing = tuple(t.model_copy(update={"started_at": None, "sent": False}) for t in later)
         clients = _training_clients(found.fitting)
@@ -226,6 +225,12 @@ class Startup:
         tasks.ask(asked, setting, needs=lambda _: not answered(), has_plenty=lambda: bool(answered()))
         task = answered() or others[0]
         return task, tasks.answers.get(task.task_id)
+
+    def _encode(self, setting: BlobRef, descriptions: tuple[Description, ...]) -> None:
+        """Let the workers fill their caches."""
+        ask = partial(self.tasks.ask, setting=setting, needs=partial(self._needs, descriptions))
+        has_captions, has_public = self.plan.experiment.objective == "captions", self.plan.method.traits.needs_public
+        encode_images(descriptions, ask, self.clock, has_captions=has_captions, has_public=has_public)
 
     def start_from(self, state: State, agreed: Setting) -> State:
         """Version 0, with the model of an earlier run if the experiment names one. Raises RunFailed if it is unfit."""

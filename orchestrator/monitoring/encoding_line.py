@@ -31,10 +31,14 @@ class _Worker:
 
 
 class EncodingLine:
-    """Counts by site. A cache may hold some of the remaining images, so the time left is an upper estimate."""
+    """Counts by site. A cache may hold some of the remaining images, so the time left is an upper estimate.
 
-    def __init__(self, sites: Sequence[str] | None) -> None:
+    has_captions: each image counts again for its captions.
+    """
+
+    def __init__(self, sites: Sequence[str] | None, *, has_captions: bool = False) -> None:
         self._sites = sites or ()
+        self._what, self._passes = ("images and captions", 2) if has_captions else ("images", 1)
         self._total, self._done, self._rate = Counter[str](), Counter[str](), EncodingRate()
         self._per_second: dict[str, float] = {}
         self._workers: defaultdict[str, dict[str, _Worker]] = defaultdict(dict)
@@ -43,7 +47,7 @@ class EncodingLine:
         """Learn how many images the clients of each site have."""
         for client, split in described.clients.items():
             sites = [site for site in self._sites if f"{client}.".startswith(f"{site}.")]
-            self._total[max(sites, key=len, default=POOL)] += sum(split.values())
+            self._total[max(sites, key=len, default=POOL)] += self._passes * sum(split.values())
 
     def after_step(self, step: Step) -> str:
         """The line after this process has encoded some images."""
@@ -68,7 +72,7 @@ class EncodingLine:
         self._total[site] = max(self._total[site], self._done[site] + left)  # held-out images are not announced
 
     def _text(self) -> str:
-        line = f"encoding images: {self._done.total():,} of {self._total.total():,}"
+        line = f"encoding {self._what}: {self._done.total():,} of {self._total.total():,}"
         left_s = {
             site: (self._total[site] - self._done[site]) / rate for site, rate in self._per_second.items() if rate
         }

@@ -46,7 +46,8 @@ class ProgressDisplay(LiveDisplay):
         self.shown_reasons: dict[str, set[str]] = defaultdict(set)
         self.at, self.is_store_away = 0.0, False
         self.last_event = self.printed_at = time.monotonic()
-        self.rate, self.encoding_line, self.encoding = EncodingRate(), EncodingLine(experiment.sites), ""
+        self.rate, self.encoding = EncodingRate(), ""
+        self.encoding_line = EncodingLine(experiment.sites, has_captions=experiment.objective == "captions")
         self.waiting, self.waiting_since = "", float("-inf")
         self.waiting_until: float | None = None
         self.lock = threading.RLock()  # the panel and the reminder run in threads of their own

@@ -8,7 +8,7 @@ from rich.console import Console
 
 import quorate
 from quorate.infra.clock import VirtualClock
-from quorate.orchestrator.engine.encoding import TASKS, encode_images
+from quorate.orchestrator.engine.encoding import MOST_PUBLIC, TASKS, encode_images
 from quorate.orchestrator.monitoring.progress_display import ProgressDisplay
 from quorate.schemas.messages import Description, Manifest, Split
 from quorate.schemas.run_records import Event, OpenTask
@@ -61,3 +61,15 @@ def test_a_worker_builds_a_model_in_the_tower_before_the_rounds(
     assert bench.do(bench.office.task("encode", "first")).encodes and not built
     assert not bench.do(bench.office.task("encode", "second")).encodes
     assert len(built) == calls
+
+
+def test_the_pool_is_asked_for_public_images_and_each_image_counts_again_for_its_captions() -> None:
+    asked = Counter[str | None]()
+
+    def ask(tasks: list[OpenTask]) -> dict[str, Manifest | str]:
+        asked.update({task.site for task in tasks})
+        return {task.task_id: Manifest.model_construct(encodes=1 if task.site else MOST_PUBLIC // 4) for task in tasks}
+
+    site = Description.model_construct(site="endless", clients={"endless": Split(train=20)}, held_out={})
+    encode_images([site], ask, VirtualClock(), has_captions=True, has_public=True)
+    assert asked == {"endless": 2 * 20, None: 4}

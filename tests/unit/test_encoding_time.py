@@ -31,6 +31,12 @@ def test_cached_images_count_as_done_but_not_for_the_speed() -> None:
     assert line.after_step(Step(1200, 600.0, left=0)) == "encoding images: 1,600 of 1,600"
 
 
+def test_each_image_counts_again_for_its_captions() -> None:
+    line = EncodingLine(None, has_captions=True)
+    line.expect(DescribedEvent(clients={"a": {"train": 10, "val": 0, "test": 0}}))
+    assert line.after_step(Step(10, 5.0, left=0)) == "encoding images and captions: 10 of 20, up to 5 s left"
+
+
 def test_images_that_were_not_announced_raise_the_total() -> None:
     assert EncodingLine(None).after_step(Step(4, 2.0, left=20)) == "encoding images: 4 of 24, up to 10 s left"
 

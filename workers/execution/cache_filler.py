@@ -5,17 +5,17 @@ A site that was not there then encodes in its other tasks, and asks for more tim
 
 import contextlib
 import time
-from collections.abc import Sequence
 from math import ceil
-from pathlib import Path
 
-from quorate.schemas.errors import DataError, StillEncoding
+from quorate.schemas.errors import ConfigError, DataError, StillEncoding
 from quorate.schemas.messages import Task
 from quorate.schemas.names import unknown_names
 from quorate.workers.data.encoding_progress import EncodingRate, Listener, Step, log_if_due, reporting_to
 from quorate.workers.data.features import Features
 from quorate.workers.data.owners import Owners
+from quorate.workers.execution.needed_features import Need, needs_of
 from quorate.workers.execution.resources import Resources
+from quorate.workers.plugins import load
 
 SHARE = 1 / 20
 """The share of its deadline for which a task encodes. One process can then answer all tasks that are sent together."""
@@ -43,18 +43,17 @@ def within_deadline(started: float, deadline_s: float) -> Listener:
 
 
 def encode_before_joining(task: Task, owners: Owners, resources: Resources) -> None:
-    """Encode the images of a site that describes itself to a run that has begun, if it fits that run."""
+    """Fill the cache of a site that describes itself to a run that has begun, if it fits that run."""
     agreed = resources.read_setting(task.setting)
-    features = resources.features(agreed.experiment.model.backbone)
-    is_late = agreed.fingerprint == features.backbone.fingerprint  # a run has none before version 0
-    if is_late and features.backbone.is_slow and not unknown_names(owners.classes, agreed.classes or ()):
-        resources.setting(task.setting)  # encodes the class texts
-        with contextlib.suppress(DataError):  # the rounds report it
-            features.images(_all_paths(owners))
-
-
-def _all_paths(owners: Owners) -> list[Path]:
-    return [path for owner in (owners.clients | owners.held_out).values() for path in owner.images.paths]
+    backbone = resources.features(agreed.experiment.model.backbone).backbone
+    is_late = agreed.fingerprint == backbone.fingerprint  # a run has none before version 0
+    if not is_late or unknown_names(owners.classes, agreed.classes or ()):
+        return
+    with contextlib.suppress(ConfigError, DataError):  # the rounds report it
+        method = load("quorate.workers.methods", agreed.experiment.method, allowed=resources.allowed)
+        for need in needs_of(task, method, resources):
+            if need.features.backbone.is_slow:
+                need.encode()
 
 
 class _TimeIsUp(Exception):
@@ -65,30 +64,33 @@ class CacheFiller:
     """Remembers how far it is with the latest run, because looking an image up means reading its file."""
 
     def __init__(self) -> None:
-        self._owners: Owners | None = None
-        self._position, self._is_done, self._rate = 0, False, EncodingRate()
+        self._needs, self._left = list[Need](), list[Need]()
+        self._position, self._rate = 0, EncodingRate()
 
     def fill(self, features: Features, owners: Owners, deadline_s: float) -> int:
-        """Encode some images and return their number, which is 0 only if all are cached. Raises DataError."""
-        if owners is not self._owners:
-            self._owners, self._position, self._is_done, self._rate = owners, 0, False, EncodingRate()
-        paths = _all_paths(owners)
+        """`meet` for the images of all owners with one backbone."""
+        return self.meet([Need(features, tuple((owners.clients | owners.held_out).values()))], deadline_s)
+
+    def meet(self, needs: list[Need], deadline_s: float) -> int:
+        """Encode some images or their captions. Raises DataError.
+
+        Returns the number of these images, which is 0 only if everything is cached.
+        """
+        if needs != self._needs:
+            self._needs, self._left, self._position, self._rate = needs, list(needs), 0, EncodingRate()
         steps: list[Step] = []
 
         def note(step: Step) -> None:
             steps.append(step)
-            self._position = len(paths) - step.left
-            log_if_due(step, self._rate, len(paths))
+            self._position = self._left[0].size - step.left
+            log_if_due(step, self._rate, self._left[0].size)
             if sum(done.seconds for done in steps) > SHARE * deadline_s:
                 raise _TimeIsUp
 
-        if not self._is_done:
-            with contextlib.suppress(_TimeIsUp), reporting_to(note):
-                self._encode_all(features, paths)
+        with contextlib.suppress(_TimeIsUp), reporting_to(note):
+            while self._left:
+                if self._position:
+                    self._left[0].encode(self._position)
+                self._left[0].encode()  # also those that another process had claimed when its time was up
+                self._left, self._position = self._left[1:], 0
         return sum(step.encoded for step in steps)
-
-    def _encode_all(self, features: Features, paths: Sequence[Path]) -> None:
-        if self._position:
-            features.images(paths[self._position :])
-        features.images(paths)  # also those that another process had claimed when its time was up
-        self._is_done = True

@@ -207,18 +207,22 @@ class Resources:
 
         Raises DataError, PluginError, StoreError.
         """
-        choice = setting.experiment.public
-        if choice is None:
+        if setting.experiment.public is None:
             return (), torch.zeros(0, setting.dim), 0
+        owner = self.public_owner(setting, run)
+        return owner.images.paths, *self._features_of(setting, owner)
+
+    def public_owner(self, setting: Setting, run: str) -> Owner:
+        """The public images of an experiment that has some. Raises DataError, PluginError."""
+        choice = setting.experiment.public
+        assert choice is not None, "a plan lacks them only if its method needs none"
 
         def read() -> Owner:
             paths = tuple(load("quorate.workers.datasets", choice, allowed=self.allowed).images(self.cache).paths)
             labels = np.zeros(len(paths), dtype=np.int64)
             return Owner("public", Images(paths, labels, ("",) * len(paths), ("",)), all_for_testing(len(paths)))
 
-        owner = _cached(self._public, canonical([run, choice.model_dump(mode="json")]), read)
-        owner = self.available(owner)
-        return owner.images.paths, *self._features_of(setting, owner)
+        return self.available(_cached(self._public, canonical([run, choice.model_dump(mode="json")]), read))
 
     def _labels_of(self, setting: Setting, owner: Owner) -> torch.Tensor:
         """The owner's labels as indices into the classes of the run, or as `targets` makes them. Raises DataError."""

@@ -1,5 +1,6 @@
 """The `y` of an owner's examples if images have several labels or captions. It never leaves the worker."""
 
+import time
 import zlib
 from collections.abc import Sequence
 
@@ -10,18 +11,19 @@ from torch.nn import functional
 from quorate.schemas.base import canonical, digest
 from quorate.schemas.errors import DataError
 from quorate.schemas.names import reading
+from quorate.workers.data.encoding_progress import EncodingRate, Step, report
 from quorate.workers.data.features import Features
 from quorate.workers.data.images import Images
 from quorate.workers.setting import Setting
 
-CHUNK = 256
-"""Captions that are encoded and cached together, so that a task that misses its deadline loses little work."""
+CHUNK = 32
+"""Images whose captions are encoded and cached together. A task can stop only between two chunks."""
 
 
 def targets(images: Images, setting: Setting, features: Features) -> torch.Tensor:
     """A row for each image, as `quorate.workers.objectives` describes it. Raises DataError."""
     if images.objective == "captions":
-        return _caption_rows(images.texts, features)
+        return caption_rows(images.texts, features)
     return _label_rows(images.texts, setting.classes[:-1])
 
 
@@ -36,24 +38,30 @@ def _label_rows(labels: Sequence[Sequence[str]], classes: Sequence[str]) -> torc
     return torch.from_numpy(rows)
 
 
-def _caption_rows(captions: Sequence[Sequence[str]], features: Features) -> torch.Tensor:
-    """The features of several captions of one image are averaged, like those of several prompts of a class."""
-    distinct, encoded = sorted({text for own in captions for text in own}), dict[str, torch.Tensor]()
-    for start in range(0, len(distinct), CHUNK):
-        encoded |= _encode(distinct[start : start + CHUNK], features)
-    rows = torch.zeros(len(captions), features.backbone.dim + 1)
-    for row, own in zip(rows, captions, strict=True):
-        row[:-1] = functional.normalize(torch.stack([encoded[text] for text in own]).sum(dim=0), dim=0)
-        row[-1] = zlib.crc32("\n".join(map(reading, own)).encode()) % 2**24  # float32 holds 24 bits exactly
+def caption_rows(captions: Sequence[Sequence[str]], features: Features) -> torch.Tensor:
+    """The features of several captions of one image are averaged, like those of several prompts of a class.
+
+    Progress is reported in images, so that it does not show how many captions they have.
+    """
+    rows, rate = torch.zeros(len(captions), features.backbone.dim + 1), EncodingRate()
+    for start in range(0, len(captions), CHUNK):
+        some, began = captions[start : start + CHUNK], time.monotonic()
+        encoded, was_cached = _encode(sorted({text for own in some for text in own}), features)
+        for row, own in zip(rows[start : start + CHUNK], some, strict=True):
+            row[:-1] = functional.normalize(torch.stack([encoded[text] for text in own]).sum(dim=0), dim=0)
+            row[-1] = zlib.crc32("\n".join(map(reading, own)).encode()) % 2**24  # float32 holds 24 bits exactly
+        if not was_cached:
+            left = len(captions) - start - len(some)
+            report(Step(len(some), time.monotonic() - began, left, is_kept=not features.cache.has_failed), rate)
     return rows
 
 
-def _encode(captions: Sequence[str], features: Features) -> dict[str, torch.Tensor]:
-    """The unit feature of each caption, from the cache if it is there."""
+def _encode(captions: Sequence[str], features: Features) -> tuple[dict[str, torch.Tensor], bool]:
+    """The unit feature of each caption, from the cache if it is there; and whether all were."""
     wanted = {f"text:{digest(canonical([text]))}": text for text in captions}
     stored = features.cache.read(wanted, 4 * features.backbone.dim)
     if fresh := [key for key in wanted if key not in stored]:
         rows = functional.normalize(features.backbone.encode_texts([wanted[key] for key in fresh]), dim=1)
         data = [row.tobytes() for row in rows.numpy().astype("<f4")]
         stored |= features.cache.write(dict(zip(fresh, data, strict=True)))
-    return {text: torch.tensor(np.frombuffer(stored[key], "<f4")) for key, text in wanted.items()}
+    return {text: torch.tensor(np.frombuffer(stored[key], "<f4")) for key, text in wanted.items()}, not fresh

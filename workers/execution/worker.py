@@ -47,6 +47,7 @@ from quorate.workers.execution.cache_filler import CacheFiller, encode_before_jo
 from quorate.workers.execution.client_tasks import ClientTask
 from quorate.workers.execution.failures import machine_fault, redact_urls, task_failure, version_mismatch
 from quorate.workers.execution.heartbeat import HEARTBEAT_S, INTERVAL_S, repeating, report
+from quorate.workers.execution.needed_features import needs_of
 from quorate.workers.execution.private_state import PrivateBlobs, PrivateFiles, PrivateStore
 from quorate.workers.execution.resources import Resources
 from quorate.workers.execution.site import Site, shared_domains
@@ -308,9 +309,7 @@ class Worker:
 
     def _encode(self, task: Task, setting: Setting, method: Method) -> TaskOutput:
         """Put some more features into the cache. When all are there, load the towers that the method trains with."""
-        features = self._resources.features(setting.experiment.model.backbone)
-        owners = self._resources.owners_in(task)
-        encodes = self._filler.fill(features, owners, task.deadline_s)
+        encodes = self._filler.meet(needs_of(task, method, self._resources), task.deadline_s)
         uses_towers = not method.traits.cached or method.learns_words
         if not encodes and uses_towers and not method.traits.mixed:  # `init` would build other sites' backbones too
             method.init(setting)

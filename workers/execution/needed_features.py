@@ -1,0 +1,65 @@
+"""What the tasks of a run will read from frozen towers on this machine: features of images and of captions."""
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+
+from quorate.schemas.base import Choice
+from quorate.schemas.messages import ALL, Task
+from quorate.workers.data.features import Features
+from quorate.workers.data.owners import Owner, Owners
+from quorate.workers.execution.resources import Resources
+from quorate.workers.execution.targets import caption_rows
+from quorate.workers.method import Method
+from quorate.workers.setting import Setting
+
+
+@dataclass(frozen=True)
+class Need:
+    """The features that one backbone computes for the images of some owners, or for their captions."""
+
+    features: Features
+    owners: tuple[Owner, ...]
+    of_captions: bool = False
+
+    @property
+    def size(self) -> int:
+        """The number of images."""
+        return sum(len(owner.images) for owner in self.owners)
+
+    def encode(self, start: int = 0) -> None:
+        """Put what is missing into the cache, from the image with this number on. Raises DataError."""
+        if self.of_captions:
+            caption_rows([texts for owner in self.owners for texts in owner.images.texts][start:], self.features)
+        else:
+            self.features.images([path for owner in self.owners for path in owner.images.paths][start:])
+
+
+def needs_of(task: Task, method: Method, resources: Resources) -> list[Need]:
+    """The needs of the owners here, and in the pool also those of merges. Raises ConfigError, DataError."""
+    setting, needs = resources.setting(task.setting), list[Need]()
+    if resources.site or not setting.experiment.sites:  # in a run with sites, the pool only merges
+        needs += _of_owners(resources.owners_in(task), setting, method, resources)
+    if method.traits.needs_public and not resources.site:
+        groups = [method.variant(method.adapter_of(client) or ALL) for client in ("", *sorted(method.named))]
+        backbones = [None, *(group.other_backbone for group in groups if group.traits.cached)]
+        public = resources.public_owner(setting, task.run)
+        needs += [Need(_features(setting, backbone, resources), (public,)) for backbone in backbones]
+    return list(dict.fromkeys(needs))
+
+
+def _of_owners(owners: Owners, setting: Setting, method: Method, resources: Resources) -> Iterator[Need]:
+    """Each owner needs the backbone of its own adapter. One that trains in a tower needs it for zero-shot scores."""
+    by_variant: dict[Method, list[Owner]] = {}
+    for name, owner in (owners.clients | owners.held_out).items():
+        variant = method.variant(method.adapter_of(name) or ALL, name if name in owners.clients else "")
+        by_variant.setdefault(variant if method.traits.mixed else method, []).append(owner)
+    for variant, own in by_variant.items():
+        features = _features(setting, variant.other_backbone, resources)
+        yield Need(features, tuple(own))
+        if owners.objective == "captions":
+            yield Need(features, tuple(own), of_captions=True)
+
+
+def _features(setting: Setting, backbone: Choice | None, resources: Resources) -> Features:
+    """Those of another backbone, or of the run's. Also encodes the class texts with it."""
+    return resources.features(setting.with_backbone(backbone).experiment.model.backbone)
