@@ -15,7 +15,7 @@ from rich.table import Table
 from quorate.infra import settings
 from quorate.orchestrator import formatting
 from quorate.orchestrator.cli.options import JSON
-from quorate.schemas.base import Frozen
+from quorate.schemas.base import Frozen, canonical, digest
 from quorate.schemas.errors import ConfigError, StoreError
 from quorate.workers.data.feature_cache.claims import CLAIMS
 from quorate.workers.data.feature_cache.sqlite_store import SqliteStore
@@ -25,13 +25,17 @@ THUMBNAILS = "thumbnails.sqlite"
 
 
 class Kept(Frozen):
-    """Features of one backbone. images, texts: how many; None if damaged. used: Unix time of the last run."""
+    """Features of one backbone. images, texts: how many; None if damaged. used: Unix time of the last run.
+
+    variant: `bf16` for the images that `precision: auto` has encoded so.
+    """
 
     fingerprint: str
     images: int | None
     texts: int | None
     size_bytes: int
     used: float
+    variant: str = Field(default="", exclude_if=lambda variant: not variant)
 
 
 class Drawn(Frozen):
@@ -100,7 +104,9 @@ def _prune_thumbnails(folder: Path, oldest: float | None, most: float | None) ->
 
 def read_cache(folder: Path) -> Cache:
     """What is in a cache. Changes nothing."""
-    stores = [_kept(path) for path in (folder / "features").glob("*.sqlite")]
+    paths = list((folder / "features").glob("*.sqlite"))
+    variants = {digest(canonical([path.stem, "bf16"])): "bf16" for path in paths}  # as `Features` names their files
+    stores = [_kept(path, variants.get(path.stem, "")) for path in paths]
     features = sorted((k for k in stores if k.images != 0 or k.texts != 0), key=lambda k: k.used, reverse=True)
     sets = [p for p in folder.glob("*/*") if p.is_dir() and not p.name.startswith(".")]
     drawn = tuple(Drawn(name=f"{p.parent.name}/{p.name}", size_bytes=_size(p)) for p in sorted(sets))
@@ -117,7 +123,7 @@ def _thumbnails_size(path: Path) -> int:
     return path.stat().st_size if path.exists() else 0
 
 
-def _kept(path: Path) -> Kept:
+def _kept(path: Path, variant: str) -> Kept:
     used = path.stat().st_mtime  # before the file is opened, which may change it
     images: int | None = None
     texts: int | None = None
@@ -125,7 +131,7 @@ def _kept(path: Path) -> Kept:
         counts = SqliteStore(path).count_by_kind()
         images, texts = counts.get("image", 0), counts.get("text", 0)
     size = sum(p.stat().st_size for p in _files(path))
-    return Kept(fingerprint=path.stem, images=images, texts=texts, size_bytes=size, used=used)
+    return Kept(fingerprint=path.stem, images=images, texts=texts, size_bytes=size, used=used, variant=variant)
 
 
 def _files(path: Path) -> list[Path]:
@@ -142,7 +148,8 @@ def _table(contents: Cache) -> Table:
     rows = []
     for k in contents.features:
         counts = ("damaged", "") if k.images is None else (f"{k.images:,}", f"{k.texts:,}")
-        rows.append((f"features {k.fingerprint[:12]}", *counts, formatting.size(k.size_bytes), formatting.ago(k.used)))
+        name = f"features {k.fingerprint[:12]}" + (f" ({k.variant})" if k.variant else "")
+        rows.append((name, *counts, formatting.size(k.size_bytes), formatting.ago(k.used)))
     rows += [(f"drawn {d.name}", "", "", formatting.size(d.size_bytes), "") for d in contents.drawn]
     if contents.thumbnails_bytes:
         rows.append(("thumbnails", "", "", formatting.size(contents.thumbnails_bytes), ""))

@@ -182,3 +182,14 @@ def test_features_are_the_same_after_pruning_under_way(folder: Path, paths: list
     whole = Features(ToyBackbone(ToyBackbone.Params(seed=1)), folder / "other").images(paths)
     found = Features(Pruned(Pruned.Params(seed=1)), folder).images(paths)
     assert found.encodes == 6 and torch.equal(found.features, whole.features)
+
+
+def test_features_that_auto_computed_in_bf16_are_labelled(
+    folder: Path, paths: list[Path], monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    use(folder, paths, 1)
+    monkeypatch.setattr(ToyBackbone, "image_variant", "bf16", raising=False)
+    use(folder, paths[:5], 1)
+    assert {(kept.images, kept.variant) for kept in read_cache(folder).features} == {(12, ""), (5, "bf16")}
+    run()
+    assert capsys.readouterr().out.count("(bf16)") == 1
