@@ -203,7 +203,8 @@ class ClientResult(Frozen):
 class Manifest(Frozen):
     """The result of a finished task.
 
-    seconds: wall time on the worker. device: where it trained, evaluated or merged: `cpu`, or the name of the GPU.
+    seconds: wall time on the worker. device: where it trained, evaluated or merged: `cpu`, or the name of the GPU;
+    followed by `with bf16 features` where `precision: auto` has chosen that.
     """
 
     wire: Wire = WIRE

@@ -28,7 +28,7 @@ from quorate.workers.method import Client, Merged, Method, Update
 from quorate.workers.plugins import load, names
 from quorate.workers.setting import Setting
 from quorate.workers.tensors import on_device
-from tests.support.toys import TOY, ToyTower, client, examples, experiment, setting
+from tests.support.toys import TOY, ToyBackbone, ToyTower, client, examples, experiment, setting
 from tests.support.worker_bench import Bench
 
 CPU, CUDA, META = torch.device("cpu"), torch.device("cuda"), torch.device("meta")
@@ -207,3 +207,11 @@ def test_the_report_counts_the_updates_of_each_device() -> None:
 @pytest.fixture
 def bench(tmp_path: Path) -> Bench:
     return Bench(tmp_path)
+
+
+def test_an_answer_says_if_its_features_are_in_bf16(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(ToyBackbone, "image_variant", "bf16", raising=False)
+    bench = Bench(tmp_path, device="cpu")
+    model = bench.model()
+    for kind in ("train", "evaluate"):
+        assert bench.do(bench.office.task(kind, kind, ["flat-0"], model=model)).device == "cpu with bf16 features"

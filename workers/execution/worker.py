@@ -74,6 +74,7 @@ class TaskOutput:
 
     encodes: images encoded besides those of the clients. device: where it trained, evaluated or merged.
     exact: the results of an evaluation with all their scores, which may not leave a site.
+    image_variant: that of the backbone whose features the clients used.
     """
 
     results: tuple[ClientResult, ...] = ()
@@ -81,6 +82,13 @@ class TaskOutput:
     encodes: int = 0
     device: torch.device = device.CPU
     exact: tuple[ClientResult, ...] = ()
+    image_variant: str = ""
+
+    @property
+    def device_name(self) -> str:
+        """What the run records of the device and the variant."""
+        name = device.name(self.device)
+        return f"{name} with {self.image_variant} features" if self.image_variant else name
 
 
 class Worker:
@@ -170,7 +178,7 @@ class Worker:
         manifest = Manifest(
             run=task.run, task_id=task.task_id, attempt=task.attempt, worker=self.name, results=output.results,
             outputs=output.outputs, encodes=output.encodes + sum(r.encodes for r in output.results), seconds=seconds,
-            device=device.name(output.device),
+            device=output.device_name,
         )  # fmt: skip
         body = to_loop(manifest, sender)
         sent = self._gate.summary(body) if self._gate else {}
@@ -232,7 +240,8 @@ class Worker:
         )  # fmt: skip
         encodes = clients.encode()
         results = tuple(clients.train() if task.kind == "train" else clients.evaluate())
-        return TaskOutput(results=results, encodes=encodes, device=chosen, exact=tuple(exact))
+        variant = self._resources.features(setting.experiment.model.backbone).backbone.image_variant
+        return TaskOutput(results=results, encodes=encodes, device=chosen, exact=tuple(exact), image_variant=variant)
 
     def _device(self, setting: Setting, method: Method, parameters: int) -> torch.device:
         """Where a task works that trains so many bytes of parameters at the same time."""
