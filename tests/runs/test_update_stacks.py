@@ -13,12 +13,13 @@ from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.run import execute
 from quorate.orchestrator.storage import keys
 from quorate.schemas.errors import CodecError
-from quorate.schemas.messages import knows_stacks
+from quorate.schemas.messages import Description, knows_stacks
 from quorate.workers.codecs.raw import Raw
 from quorate.workers.execution import client_tasks, worker
 from quorate.workers.pipeline import Label
 from quorate.workers.tensors import metadata, pack, unpack
 from quorate.workers.update_stack import Row, open_stack, write_stack
+from tests.support import late_site
 from tests.support.crashes import assert_survives_crashes
 from tests.support.embedded import ignore, run, runtime, stopped
 from tests.support.small_runs import FEDBUFF, SYNC, events, small
@@ -185,3 +186,10 @@ def test_wrong_labels_are_a_codec_error(labels):
     data = write_stack([row, row], RAW, torch.Generator())
     with pytest.raises(CodecError):
         open_stack(data if labels == "twice" else pack(unpack(data), labels and {"labels": labels}), RAW)
+
+
+def test_a_site_that_says_that_it_stacks_is_not_asked_to(tmp_path, monkeypatch):
+    monkeypatch.setattr(worker, "Description", lambda **facts: Description(**facts | {"stacks": True}))
+    monkeypatch.setattr(late_site, "ROUNDS", late_site.ROUNDS | {"versions": 1, "clients_per_task": 2})
+    outcome = late_site.go(tmp_path, paint(tmp_path / "i"), broker=late_site.Broker(opens=0), method={"name": "fedavg"})
+    assert [entry.accepted for entry in outcome.report.ledger.values()] == [1, 1, 1]
