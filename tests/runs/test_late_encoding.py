@@ -7,12 +7,15 @@ import pytest
 
 from quorate.orchestrator.engine.startup_tasks import ABSENT_S
 from quorate.schemas.errors import StillEncoding
+from quorate.schemas.experiment import Data, SiteData
 from quorate.workers.data import features
-from quorate.workers.data.encoding_progress import Step
+from quorate.workers.data.encoding_progress import Step, reporting_to
 from quorate.workers.execution import cache_filler
-from tests.support.hospitals import Federation, Trouble, federated, painted
+from quorate.workers.execution.site import Site
+from tests.support.hospitals import BACKBONE, Federation, Trouble, federated, painted
 from tests.support.small_runs import events
-from tests.support.toys import ToyBackbone
+from tests.support.toys import TOY, ToyBackbone
+from tests.support.worker_bench import Bench
 
 
 @pytest.fixture
@@ -73,3 +76,25 @@ def test_a_late_site_joins_when_it_has_encoded_its_images(
     south = [task.kind for site, task in sites.done if site == "south"]
     assert south[:5] == ["describe"] * 5 and "describe" not in south[5:]  # the task from the start, then four chunks
     assert outcome.report.ledger["south"].asked == outcome.report.ledger["south"].accepted > 0
+
+
+def test_a_cache_that_failed_once_keeps_features_again(images: Path, tmp_path: Path) -> None:
+    (tmp_path / "features").write_text("in the way")
+    toy, paths, steps = features.Features(TOY, tmp_path), sorted(images.rglob("*.png"))[:4], list[Step]()
+    with reporting_to(steps.append):
+        toy.images(paths)
+        (tmp_path / "features").unlink()
+        toy.images(paths)
+    assert [step.is_kept for step in steps] == [False, True]
+
+
+def test_without_a_working_cache_nothing_is_encoded_in_advance(images: Path, tmp_path: Path) -> None:
+    data = SiteData(data=Data(params={"root": str(images / "east")}), private=tmp_path / "private", plugins=(BACKBONE,))
+    bench, steps = Bench(tmp_path, site=Site("elsewhere", data)), list[Step]()
+    (tmp_path / "w1" / "cache").mkdir()
+    (tmp_path / "w1" / "cache" / "features").write_text("in the way")
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(cache_filler, "log_if_due", lambda step, *_: steps.append(step))
+        bench.do(bench.office.task("describe", "late"))
+        assert not steps
+    assert bench.do(bench.office.task("encode", "early")).encodes == 0  # so the run asks no more

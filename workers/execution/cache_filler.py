@@ -52,7 +52,7 @@ def encode_before_joining(task: Task, owners: Owners, resources: Resources) -> N
     with contextlib.suppress(ConfigError, DataError):  # the rounds report it
         method = load("quorate.workers.methods", agreed.experiment.method, allowed=resources.allowed)
         for need in needs_of(task, method, resources):
-            if need.features.backbone.is_slow:
+            if need.features.backbone.is_slow and not need.features.cache.has_failed:
                 need.encode()
 
 
@@ -74,13 +74,15 @@ class CacheFiller:
     def meet(self, needs: list[Need], deadline_s: float) -> int:
         """Encode some images or their captions. Raises DataError.
 
-        Returns the number of these images, which is 0 only if everything is cached.
+        Returns the number of these images, which is 0 only if everything is cached, or if the cache keeps nothing.
         """
         if needs != self._needs:
             self._needs, self._left, self._position, self._rate = needs, list(needs), 0, EncodingRate()
         steps: list[Step] = []
 
         def note(step: Step) -> None:
+            if not step.is_kept:
+                raise _TimeIsUp
             steps.append(step)
             self._position = self._left[0].size - step.left
             log_if_due(step, self._rate, self._left[0].size)

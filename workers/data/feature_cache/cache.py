@@ -31,10 +31,11 @@ class FeatureCache:
     """The features of one backbone, in `<folder>/features/<fingerprint>.sqlite`.
 
     Without a working disk it is empty and keeps nothing, and logs a warning once: features are computed all the same.
+    has_failed: the last write did.
     """
 
     def __init__(self, folder: Path, fingerprint: str) -> None:
-        self.folder, self.has_failed = folder, False
+        self.folder, self.has_failed, self._warned = folder, False, False
         self._store = SqliteStore(folder / "features" / f"{fingerprint}.sqlite")
         self._claims = SqliteStore(self._store.path.with_suffix(CLAIMS), durable=False)
 
@@ -60,7 +61,9 @@ class FeatureCache:
 
     def write(self, values: dict[str, bytes]) -> dict[str, bytes]:
         """Cache the values, and return them as cached: what another process wrote first stays."""
-        return self._try(lambda: self._store.write(values), values)
+        stored = self._try(lambda: self._store.write(values), None)
+        self.has_failed = stored is None
+        return stored or values
 
     def adopt_legacy(self, files: Mapping[str, Path], size: int, read: Read, pool: Executor) -> dict[str, bytes]:
         """Move features of these files from their old keys to the present ones; delete those that are wrong now."""
@@ -79,7 +82,7 @@ class FeatureCache:
         try:
             return access()
         except StoreError as e:
-            if not self.has_failed:
+            if not self._warned:
                 log.warning("features are not kept on disk", error=e.message, hint=e.hint)
-            self.has_failed = True
+            self._warned = True
             return default
