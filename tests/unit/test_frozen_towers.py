@@ -8,6 +8,7 @@ import open_clip
 import pytest
 import torch
 from safetensors.torch import save_file
+from timm.models.vision_transformer import VisionTransformer
 from torch import nn
 from torch.utils._python_dispatch import TorchDispatchMode
 
@@ -106,6 +107,18 @@ def test_a_packed_tower_computes_the_same(monkeypatch: pytest.MonkeyPatch, lacks
     is_packed = any(_packed._PRODUCTS.get(tower[0], {}).values())
     assert is_packed == (lacks == "nothing" and torch.backends.mkl.is_available())
     assert "forward" not in vars(tower[0])
+
+
+@torch.no_grad()
+def test_a_tower_of_timm_copies_less_and_keeps_its_bits(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(_packed, "MAX_BYTES", 0)
+    trunk = VisionTransformer(32, 8, embed_dim=24, depth=2, num_heads=2, class_token=False, global_pool="map")
+    tower, pixels = nn.Sequential(trunk).eval(), torch.randn(1, 3, 32, 32, generator=generator(0))
+    is_contiguous, is_in_place = [], []
+    trunk.blocks[1].register_forward_pre_hook(lambda _, inputs: is_contiguous.append(inputs[0].is_contiguous()))
+    trunk.blocks[1].mlp.act.register_forward_hook(lambda _, inputs, out: is_in_place.append(out is inputs[0]))
+    assert torch.equal(tower(pixels), packed(tower)(pixels))
+    assert is_contiguous == is_in_place == [False, True]
 
 
 def test_auto_keeps_its_rounded_features_apart_and_fits_a_run_in_fp32(
