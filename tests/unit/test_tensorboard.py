@@ -16,6 +16,7 @@ from quorate.orchestrator.monitoring import tensorboard
 from quorate.orchestrator.storage.journal import read_journal
 from quorate.orchestrator.storage.run_folder import Outcome
 from quorate.schemas.errors import ConfigError
+from tests.support.call_counts import ctrl_c_at
 from tests.support.command_line import Quorate, quorate
 from tests.support.embedded import run
 from tests.support.long_run import long, started
@@ -88,21 +89,12 @@ def test_a_run_that_was_interrupted_is_drawn_once_and_from_its_beginning(
 
 
 def test_ctrl_c_in_the_middle_of_a_line_ends_the_writer_too(outcome: Outcome, tmp_path: Path) -> None:
-    def interrupted(number: int, frame: object) -> None:
-        raise KeyboardInterrupt
-
-    before, draw = signal.signal(signal.SIGALRM, interrupted), random.Random(0)
-    try:
-        for i in range(300):
-            made = tensorboard.ScalarWriter(tmp_path / f"{i}")
-            with pytest.raises(KeyboardInterrupt):
-                signal.setitimer(signal.ITIMER_REAL, 0.001 + 0.01 * draw.random())
-                while True:
-                    for event in outcome.events:
-                        made.watch(event)
-            made.close()
-    finally:
-        signal.signal(signal.SIGALRM, before)
+    for step in random.Random(0).sample(range(1, 1000), 300):
+        made = tensorboard.ScalarWriter(tmp_path / f"{step}")
+        with pytest.raises(KeyboardInterrupt), ctrl_c_at(step):
+            for event in outcome.events:
+                made.watch(event)
+        made.close()
     assert {f.name[:19] for f in tmp_path.glob("*/*")} == {"events.out.tfevents"}
 
 
