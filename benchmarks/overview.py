@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from statistics import mean, median
 from typing import Any
 
-from benchmarks import accuracy, accuracy_page, gpu, hostile, race, race_page
+from benchmarks import gpu, hostile, race, race_page
 from benchmarks.machine import Where
 from benchmarks.markdown import release, table
 from benchmarks.peers import failures
@@ -17,11 +17,12 @@ from quorate.orchestrator.formatting import counted
 HEAD = """# Benchmarks
 
 `make bench` measures Quorate and writes this page. `python -m benchmarks details` prints the full method, every
-repetition and the machine's load from the stored results. Brackets name the release and the machine. Intervals
-are 95 %, over five seeds. See also [accuracy on photographs](photos.md) and [the papers' claims](methods.md).
+repetition and the machine's load from the stored results, and older measurements: icons, ViT-B/32 and a GPU. Brackets
+name the release and the machine. Intervals are 95 %, over five seeds. See also [accuracy on photographs](photos.md),
+[speed with a published model](backbones.md#speed) and [the papers' claims](methods.md).
 """
 
-PEERS = ("flwr", "nvflare", "pfl", "peft", "open_clip_torch")
+PEERS = ("flwr", "nvflare", "pfl")
 ON_A_GPU = ("ViT-B-32", "ViT-L-14", "512 clients together", "training ViT-B-32", "JPEG of 500 pixels")
 """How the names of the figures that the page shows begin."""
 
@@ -33,11 +34,10 @@ def page(results: Mapping[str, Any]) -> str:
         _scale(results),
         _recovery(results),
         _stragglers(results["race"]),
-        _accuracy(results["accuracy"]),
         _hostile(results["hostile"]),
         _gpu(results["gpu"]),
     ]
-    return "\n".join([HEAD, *parts])
+    return "\n".join([HEAD, *filter(None, parts)])
 
 
 def _peers(found: Peers) -> str:
@@ -50,14 +50,12 @@ def _peers(found: Peers) -> str:
 `python -m benchmarks peers` (Linux, root) gives each product the same work in turn, with the best settings that we
 found. Figures are medians. {_measured(where)} Peers: {peers}.
 
-{summary(found.rows())}
+{summary([*found.rounds.rows(), *found.simulation.rows()])}
 - In a round, four client processes add 1.0 to a model of 2 MiB. A folder works only on one machine, so S3 is the fair
   comparison for a deployment. Only NVFLARE uses TLS here. Flower starts a process for each task.
 - A simulated client takes one step with a linear head. pfl-research sums updates in memory, on both cores. Quorate
   uses one, and stores, checks and records each update, so that a run can resume and be audited.
   {_measured(found.simulation.where)}
-- LoRA trains ViT-B/32 on one CPU thread.
-- [Backbones](backbones.md#speed) compares encoding with a published model.
 
 Time from a failure to the next round, one run each. A round may close one second after three of four clients have
 answered, except in the last row.
@@ -70,7 +68,7 @@ def _scale(results: Mapping[str, Any]) -> str:
     single, shared = (median(v.whole for v in walk.versions[1:]) for walk in (alone, together))
     few, *_, many = results["memory"].costs["all"]
     faster = {c.adapter: median(c.faster(0)) for c in results["many"].cases if (c.dim, c.epochs) == (512, 1)}
-    encode, soak = results["encode"], results["soak"]
+    soak = results["soak"]
     growing = ", ".join(series.what for series in soak.series if not series.flat)
     lines = {
         "throughput": f"Two workers deliver {median(r.updates for r in results['throughput'].repetitions):.0f} "
@@ -81,10 +79,6 @@ def _scale(results: Mapping[str, Any]) -> str:
         f"{faster['gate']:.1f} times for gates (features of length 512).",
         "memory": f"One process peaks at {few.peak_mb:.0f} MB with {few.clients} clients, and {many.peak_mb:.0f} MB "
         f"with {many.clients:,}.",
-        "encode": f"ViT-B/32 encodes {encode.images / encode.seconds:.0f} files per second, and is busy "
-        f"{100 * encode.busy_s / encode.seconds:.0f} % of that time.",
-        "epoch": f"An epoch of FedCLIP on cached features is {results['epoch'].faster:.0f} times as fast as one that "
-        "runs both towers, not counting the first encoding.",
         "soak": f"In {soak.minutes:.0f} minutes of `make soak` ({soak.versions:,} versions), memory, Redis keys and "
         f"objects stayed flat{f', except {growing}' if growing else ''}.",
     }
@@ -128,18 +122,6 @@ lack.
 """
 
 
-def _accuracy(found: accuracy.Scores) -> str:
-    rows = [accuracy_page.score_row(found, method)[:4] for method in accuracy.METHODS]
-    return f"""## Accuracy on icons
-
-The demo with `defaults: 0.3`: 12 owners, held-out emoji and the bundled `small`, in percent. `promptfl` and `lora` have
-three seeds and 10 versions instead of 40. [Photographs](photos.md) has today's defaults. {_measured(found.where)}
-
-{table(["method", "mean of the owners", "worst owner", "emoji"], rows)}
-With two images per class, these defaults let the linear head memorise them, and `ridge` favours large classes.
-"""
-
-
 def _hostile(held: hostile.Held) -> str:
     alike = defaultdict(list)
     for rule in hostile.RULES:
@@ -158,12 +140,14 @@ sign flip that claims a million times the images. Intervals are ± 1 to 4 points
 
 
 def _gpu(found: gpu.Card) -> str:
+    """Nothing, unless a card has measured this release."""
+    if found.version != __version__:
+        return ""
     shown = (rate for rate in found.rates if rate.what.startswith(ON_A_GPU) and rate.precision != "fp16")
     rows = [[rate.what, rate.precision, f"{rate.figure:,.0f} {rate.unit}"] for rate in shown]
-    age = "" if found.version == __version__ else f" They were **{gpu.NOT_MEASURED}**; see [GPUs](gpus.md)."
     return f"""## On a GPU
 
-These figures are from release {found.version} on one {found.device}, with random weights.{age}
+These figures are from release {found.version} on one {found.device}, with random weights.
 `python -m scripts.bench_gpu` measures them in ten minutes.
 
 {table(["what", "precision", "figure"], rows)}"""

@@ -48,7 +48,7 @@ WITHOUT_STUDY = {
     "logistic": ["Quorate's own method; [measured](photos.md)", ""],
     "clipped_logistic": ["[measured](photos.md#differential-privacy)", ""],
     "fedclip": ["tested only with [another backbone](photos.md)", "abstract, authors' code"],
-    "promptfl": ["no study; [no gain on icons](benchmarks.md#accuracy-on-icons)", ""],
+    "promptfl": ["no study; [weak on photographs](photos.md)", ""],
 }
 """The last two cells of methods that were measured elsewhere."""
 

@@ -22,7 +22,7 @@ MAX_TOGETHER = 8 * 1024 * 1024
 
 MEMORY_SHARE = 10
 """On a GPU they may be a tenth of its memory: training takes up to five times as much as the parameters, measured for
-FedCLIP's gate (docs/benchmarks.md)."""
+FedCLIP's gate (`python -m benchmarks details`)."""
 
 log = structlog.get_logger()
 

@@ -40,7 +40,7 @@ class Peers(Frozen):
     lora: LoraTraining | None = None
 
     def rows(self) -> list[Row]:
-        """The lines of the table with which docs/benchmarks.md opens."""
+        """The lines of the table with which the full report opens."""
         parts = (self.rounds, self.simulation, self.lora)
         return [row for part in parts if part for row in part.rows()]
 

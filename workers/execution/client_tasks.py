@@ -54,7 +54,7 @@ from quorate.workers.update_stack import Row, read_labels, write_stack
 
 BATCH, BATCH_OF = 64, {"cuda": 512}
 """The most clients whose examples are in memory at the same time, and that are trained together, by device. An H100 was
-faster with 512 clients together than with 64 or 4,096 (docs/benchmarks.md)."""
+faster with 512 clients together than with 64 or 4,096 (`python -m benchmarks details`)."""
 
 MOST_COMPARED = 100
 """Of a task with more clients, only a sample fits a model alone, unless all need it for their personal models."""
