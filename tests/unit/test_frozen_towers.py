@@ -1,6 +1,7 @@
 """What makes a frozen tower faster: batches of any size, packed weights, and bf16 with `precision: auto`."""
 
 import json
+from collections import OrderedDict
 from pathlib import Path
 from typing import Any
 
@@ -109,16 +110,17 @@ def test_a_packed_tower_computes_the_same(monkeypatch: pytest.MonkeyPatch, lacks
     assert "forward" not in vars(tower[0])
 
 
-@torch.no_grad()
-def test_a_tower_of_timm_copies_less_and_keeps_its_bits(monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.parametrize("pool", ["map", "avg"])
+def test_a_tower_of_timm_copies_less_and_keeps_its_bits(monkeypatch: pytest.MonkeyPatch, pool: Any) -> None:
     monkeypatch.setattr(_packed, "MAX_BYTES", 0)
-    trunk = VisionTransformer(32, 8, embed_dim=24, depth=2, num_heads=2, class_token=False, global_pool="map")
-    tower, pixels = nn.Sequential(trunk).eval(), torch.randn(1, 3, 32, 32, generator=generator(0))
+    trunk = VisionTransformer(32, 8, embed_dim=24, depth=2, num_heads=2, class_token=False, global_pool=pool)
+    tower = nn.Sequential(OrderedDict(trunk=trunk)).eval().requires_grad_(False)
+    pixels = torch.randn(1, 3, 32, 32, generator=generator(0))
     is_contiguous, is_in_place = [], []
     trunk.blocks[1].register_forward_pre_hook(lambda _, inputs: is_contiguous.append(inputs[0].is_contiguous()))
     trunk.blocks[1].mlp.act.register_forward_hook(lambda _, inputs, out: is_in_place.append(out is inputs[0]))
     assert torch.equal(tower(pixels), packed(tower)(pixels))
-    assert is_contiguous == is_in_place == [False, True]
+    assert (is_contiguous, is_in_place) == ([False, pool == "map"], [False, True])
 
 
 def test_auto_keeps_its_rounded_features_apart_and_fits_a_run_in_fp32(

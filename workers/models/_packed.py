@@ -38,11 +38,11 @@ def packed(tower: nn.Module, dtype: torch.dtype = torch.float32) -> nn.Module:
 
 def _with_fewer_copies(tower: nn.Module) -> nn.Module:
     """A copy that gives the same bits, and moves less memory between its products. That saves 7 % with SigLIP."""
-    parts = {}
-    for name, layer in tower.named_modules():
+    layers, parts = dict(tower.named_modules()), {}
+    for name, layer in layers.items():
         if name.endswith((".mlp.act", ".mlp.gelu")):  # of timm and of open_clip; nothing else reads their input
             parts[name] = with_forward(layer, nn.GELU, _in_place)
-        elif name.endswith(".patch_embed.proj"):  # or each block of timm would transpose the patches twice
+        elif name == "trunk.patch_embed.proj" and "trunk.attn_pool" in layers:  # a mean would add in another order
             parts[name] = with_forward(layer, nn.Conv2d, _channels_last)
     return replaced(tower, parts)
 
@@ -52,6 +52,7 @@ def _in_place(layer: nn.GELU, x: torch.Tensor) -> torch.Tensor:
 
 
 def _channels_last(layer: nn.Conv2d, x: torch.Tensor) -> torch.Tensor:
+    """Without a class token, each block of timm would transpose the patches twice."""
     return layer.forward(x).contiguous(memory_format=torch.channels_last)
 
 
