@@ -227,8 +227,13 @@ class Startup:
         return task, tasks.answers.get(task.task_id)
 
     def _encode(self, setting: BlobRef, descriptions: tuple[Description, ...]) -> None:
-        """Let the workers fill their caches."""
-        ask = partial(self.tasks.ask, setting=setting, needs=partial(self._needs, descriptions))
+        """Let the workers fill their caches. Sites wait only briefly for a pool without workers."""
+
+        def only_pool_is_left() -> bool:
+            return bool(self.plan.experiment.sites) and not any(task.site for task in self.tasks.open.values())
+
+        needs = partial(self._needs, descriptions)
+        ask = partial(self.tasks.ask, setting=setting, needs=needs, has_plenty=only_pool_is_left)
         has_captions, has_public = self.plan.experiment.objective == "captions", self.plan.method.traits.needs_public
         encode_images(descriptions, ask, self.clock, has_captions=has_captions, has_public=has_public)
 

@@ -1,5 +1,6 @@
 """All that the rounds read from frozen towers is encoded before them: captions, other backbones, public images."""
 
+import shutil
 from collections import Counter
 from collections.abc import Callable
 from pathlib import Path
@@ -8,13 +9,15 @@ from typing import Any
 import pytest
 
 import quorate
+from quorate.infra.bus import POOL
+from quorate.orchestrator.engine.startup_tasks import ABSENT_S
 from quorate.schemas.experiment import Data, SiteData
 from quorate.schemas.messages import STARTING, Task
 from quorate.workers.data import features
 from quorate.workers.execution import cache_filler, targets
 from quorate.workers.execution.site import Site
 from quorate.workers.execution.worker import Worker
-from tests.support.hospitals import BACKBONE
+from tests.support.hospitals import BACKBONE, Federation, Trouble, federated, painted
 from tests.support.toys import ToyBackbone, paint, table
 from tests.support.worker_bench import Bench
 
@@ -115,6 +118,23 @@ def test_in_a_run_with_sites_the_pool_encodes_the_public_images_and_no_site_does
     east = Bench(tmp_path, "east", Site("east", data), **changes)
     for bench, images in ((pool, 6), (east, 30)):
         assert sum(bench.do(bench.office.task("encode", f"t{n}")).encodes for n in range(10)) == images
+
+
+@pytest.mark.slow
+def test_sites_wait_only_briefly_for_a_pool_without_workers(
+    encoded: Encoded, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    make_slow(monkeypatch, 0)
+    made = federated({"versions": 1}, method="feddf", public=public(tmp_path / "public"))
+    federation = Federation(tmp_path, painted(tmp_path / "images"), [Trouble(POOL, "encode")])
+    first = next(event for event in federation.run(made).events if event.event == "asked")
+    assert ABSENT_S <= first.at < 2 * ABSENT_S < made.start_s
+
+
+def test_missing_public_images_do_not_keep_the_others_from_being_encoded(encoded: Encoded, tmp_path: Path) -> None:
+    bench = Bench(tmp_path, method={"name": "feddf"}, public=public(tmp_path / "public"))
+    shutil.rmtree(tmp_path / "public")
+    assert sum(bench.do(bench.office.task("encode", f"t{n}")).encodes for n in range(30)) == 90
 
 
 @pytest.mark.slow

@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Any
 
 from quorate.infra.blobs import FileBlobs
+from quorate.infra.bus import POOL
 from quorate.infra.clock import Clock, VirtualClock
 from quorate.infra.runtime import Runtime
 from quorate.infra.state import FileState
@@ -119,8 +120,8 @@ class Bus:
         self.lifetimes[key] = ttl_s
         return self.blobs.grant(key, method, ttl_s)
 
-    def send(self, task: Task, site: str) -> None:
-        now = self.clock.now()
+    def send(self, task: Task, site: str | None) -> None:
+        site, now = site or POOL, self.clock.now()
         for trouble in self.federation.troubles:
             if (trouble.site, trouble.kind, trouble.base, trouble.until) == (site, task.kind, task.base, -inf):
                 trouble.until = now + trouble.seconds

@@ -1,9 +1,11 @@
 """What the tasks of a run will read from frozen towers on this machine: features of images and of captions."""
 
 from collections.abc import Iterator
+from contextlib import suppress
 from dataclasses import dataclass
 
 from quorate.schemas.base import Choice
+from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.messages import ALL, Task
 from quorate.workers.data.features import Features
 from quorate.workers.data.owners import Owner, Owners
@@ -42,8 +44,9 @@ def needs_of(task: Task, method: Method, resources: Resources) -> list[Need]:
     if method.traits.needs_public and not resources.site:
         groups = [method.variant(method.adapter_of(client) or ALL) for client in ("", *sorted(method.named))]
         backbones = [None, *(group.other_backbone for group in groups if group.traits.cached)]
-        public = resources.public_owner(setting, task.run)
-        needs += [Need(_features(setting, backbone, resources), (public,)) for backbone in backbones]
+        with suppress(ConfigError, DataError):  # the merges report it, and the run goes on without them
+            public = resources.public_owner(setting, task.run)
+            needs += [Need(_features(setting, backbone, resources), (public,)) for backbone in backbones]
     return list(dict.fromkeys(needs))
 
 
