@@ -66,13 +66,12 @@ def fit_alone(
     """
     candidates = torch.tensor(CANDIDATES)
     scores = (
-        _fit(train, zero_shot, candidates, balanced, until)(val.x) if len(val) else torch.zeros(1, 0, len(zero_shot))
+        _fit([train], zero_shot, candidates, balanced, until)(val.x) if len(val) else torch.zeros(1, 0, len(zero_shot))
     )
     shares = merit(brier(scores, val.y, balanced))
     kept = (shares > NEGLIGIBLE).nonzero()[:, 0]
     shares = shares[kept] / shares[kept].sum()
-    both = Examples(torch.cat([train.x, val.x]), torch.cat([train.y, val.y]))
-    heads = _fit(both, zero_shot, candidates[kept], balanced, until)
+    heads = _fit([train, val], zero_shot, candidates[kept], balanced, until)
     weight, bias, validation = (torch.tensordot(shares, t, dims=1) for t in (heads.weight, heads.bias, scores[kept]))
     return OwnModel(Head(weight, bias), validation)
 
@@ -105,16 +104,18 @@ def _probabilities(scores: torch.Tensor, y: torch.Tensor) -> torch.Tensor:
     return scores.softmax(dim=-1) if y.dim() == 1 else scores.sigmoid()
 
 
-def _fit(examples: Examples, zero_shot: torch.Tensor, candidates: torch.Tensor, balanced: bool, until: float) -> Head:
+def _fit(
+    parts: list[Examples], zero_shot: torch.Tensor, candidates: torch.Tensor, balanced: bool, until: float
+) -> Head:
     """A head for each candidate, solved along the principal axes of the images: few images have few of them."""
-    x = functional.normalize(examples.x, dim=1)
-    centre = x.mean(dim=0)
-    spread = (x - centre).square().sum(dim=1).mean().sqrt().clamp(min=0.01)
-    axes = _principal_axes(x - centre) / spread
-    inputs = functional.pad((x - centre) @ axes.T, (0, 1), value=BIAS_INPUT)
+    x, y = functional.normalize(torch.cat([part.x for part in parts]), dim=1), torch.cat([part.y for part in parts])
+    centre, scores = x.mean(dim=0), x @ zero_shot.T
+    x -= centre  # each step replaces x, so that memory holds at most two copies of it
+    axes = _principal_axes(x) / x.square().sum(dim=1).mean().sqrt().clamp(min=0.01)
+    x = x @ axes.T
+    x = functional.pad(x, (0, 1), value=BIAS_INPUT)
     penalty, prior = candidates.T[:, :, None, None]
-    start = prior * (x @ zero_shot.T)
-    solved = _solve(inputs, start, examples.y, image_weights(examples.y, balanced)[:, None], penalty, until=until)
+    solved = _solve(x, prior * scores, y, image_weights(y, balanced)[:, None], penalty, until=until)
     learned = solved[:, :-1].mT @ axes
     return Head(prior * zero_shot + learned, BIAS_INPUT * solved[:, -1] - learned @ centre)
 

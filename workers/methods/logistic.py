@@ -7,8 +7,9 @@ cross-entropy. This is ADMM in its Douglas-Rachford form, and its fixed point is
 Steps belong to images, so it does not matter who owns which. The targets of a client that is away stay as they are.
 """
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
+from functools import reduce
 from itertools import product
 from typing import Annotated, Literal
 
@@ -45,6 +46,9 @@ NEWTON_STEPS = 8
 
 MARK_LENGTH, MARK_TOLERANCE = 32, 0.02
 """Machines round features differently, so an image is recognised by the direction of its feature's first numbers."""
+
+CHUNK = 4096
+"""Images that a client works on at a time, which bounds its working copies."""
 
 MAX_SUM = 1e12
 MIN_VARIANCE = 1e-4
@@ -167,18 +171,20 @@ class Logistic(Method):
         heads, weights = self._candidates(client), client.incoming["solver.class_weights"]
         kept = client.private or _empty_state(client.train, heads)
         places, examples = _recognised(client.private.get(MARKS), client.train)
-        rows, before = _rows(examples), kept[TARGETS][places]
-        logits = _logits(rows, heads)
-        after = self._step(before if client.private else logits, logits, examples.y, weights)
+        targets, change = kept[TARGETS].clone(), torch.zeros_like(heads, dtype=torch.float64)
+        for (rows, y), some in zip(_chunks(examples), places.split(CHUNK), strict=True):
+            before, logits = kept[TARGETS][some], _logits(rows, heads)
+            after = self._step(before if client.private else logits, logits, y, weights)
+            change += torch.einsum("nck,nd->kcd", after.double() - before.double(), rows.double())
+            targets.index_copy_(0, some, after)
         scores = _brier_scores(client.val, heads, weights) if client.base else kept[SCORES]
-        change = torch.einsum("nck,nd->kcd", after.double() - before.double(), rows.double())
         sent = {PRODUCTS: change.float().contiguous(), SCORES: scores - kept[SCORES]}
         validation = accuracy(self.restore(client.setting, client.group, client.incoming), client.val)
         return Update(
-            tensors=sent if client.private else sent | _moments(rows, examples.y, len(weights)),
+            tensors=sent if client.private else sent | _moments(examples, len(weights)),
             weight=float(len(client.train)),
             metrics={"validation": validation} if len(client.val) else {},
-            private=kept | {TARGETS: kept[TARGETS].index_copy(0, places, after), SCORES: scores},
+            private=kept | {TARGETS: targets, SCORES: scores},
         )
 
     def implausible(self, update: Tensors, model: Tensors) -> str:
@@ -263,8 +269,10 @@ def _head(model: Tensors) -> torch.Tensor:
     return model["solver.logit_scale"] * torch.cat([model["weight"], model["bias"][:, None]], dim=1)
 
 
-def _rows(examples: Examples) -> torch.Tensor:
-    return functional.pad(functional.normalize(examples.x, dim=1), (0, 1), value=1.0)
+def _chunks(examples: Examples) -> Iterator[tuple[torch.Tensor, torch.Tensor]]:
+    """The rows z and the labels of CHUNK images at a time."""
+    for x, y in zip(examples.x.split(CHUNK), examples.y.split(CHUNK), strict=True):
+        yield functional.pad(functional.normalize(x, dim=1), (0, 1), value=1.0), y
 
 
 def _logits(rows: torch.Tensor, heads: torch.Tensor) -> torch.Tensor:
@@ -273,7 +281,8 @@ def _logits(rows: torch.Tensor, heads: torch.Tensor) -> torch.Tensor:
 
 def _brier_scores(examples: Examples, heads: torch.Tensor, weights: torch.Tensor) -> torch.Tensor:
     """For each candidate, the weighted sum of the squared errors of its probabilities."""
-    errors = _logits(_rows(examples), heads).softmax(dim=2) - functional.one_hot(examples.y, len(weights))[:, None]
+    logits = torch.cat([_logits(rows, heads) for rows, _ in _chunks(examples)])
+    errors = logits.softmax(dim=2) - functional.one_hot(examples.y, len(weights))[:, None]
     return weights[examples.y] @ errors.square().sum(dim=2)
 
 
@@ -283,10 +292,11 @@ def _balanced(counts: torch.Tensor) -> torch.Tensor:
     return (counts.sum() / (counts.count_nonzero() * counts.clamp(min=1))).float()
 
 
-def _moments(rows: torch.Tensor, y: torch.Tensor, classes: int) -> Tensors:
-    gram = rows.double().T @ rows.double()
+def _moments(examples: Examples, classes: int) -> Tensors:
+    precise = (rows.double() for rows, _ in _chunks(examples))
+    gram = reduce(torch.add, (rows.T @ rows for rows in precise))
     i, j = torch.triu_indices(len(gram), len(gram))
-    return {GRAM: gram[i, j].float(), COUNTS: functional.one_hot(y, classes).sum(dim=0).float()}
+    return {GRAM: gram[i, j].float(), COUNTS: functional.one_hot(examples.y, classes).sum(dim=0).float()}
 
 
 def _empty_state(examples: Examples, heads: torch.Tensor) -> Tensors:
