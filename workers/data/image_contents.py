@@ -12,6 +12,7 @@ from pathlib import Path
 from quorate.schemas.errors import DataError
 from quorate.schemas.splits import KEY_LENGTH
 from quorate.workers.data.images import Images
+from quorate.workers.data.path_list import PathList
 from quorate.workers.pixels import image_files
 
 BATCH, THREADS = 256, 4
@@ -27,6 +28,7 @@ def with_contents(images: Images) -> Images:
     """The images with the hashes and stamps of their files. Reads each file, unless they have them already."""
     if images.contents:
         return images
+    images = replace(images, paths=PathList(images.paths))
     stamps = tuple(map(_stamp, images.paths))  # first, so that a file that changes meanwhile is read again
     batches = (images.paths[start : start + BATCH] for start in range(0, len(images), BATCH))
     with ThreadPoolExecutor(THREADS) as pool:
@@ -38,10 +40,9 @@ class ImageTracker:
     """Finds the images of a list where they are now. read: lists the data set again, or raises DataError."""
 
     def __init__(self, listed: Images, read: Callable[[], Images]) -> None:
-        self._read = read
-        self._contents = dict(zip(listed.paths, listed.contents, strict=True))
-        self._stamps = dict(zip(listed.paths, listed.stamps, strict=True))
-        self._current = dict(self._contents)
+        self._listed, self._read = listed, read
+        self._stamps = dict(zip(PathList(listed.paths).strings, listed.stamps, strict=True))
+        self._new_contents: dict[Path, str] = {}
         self._moved: dict[Path, Path | None] = {}
 
     def find(self, listed: Sequence[Path]) -> list[Path | None]:
@@ -52,21 +53,23 @@ class ImageTracker:
 
     def _refresh(self, paths: Iterable[Path]) -> bool:
         """Hash those files again whose stamps have changed. Returns whether there were any."""
-        changed = {path: stamp for path in paths if (stamp := _stamp(path)) != self._stamps.get(path)}
-        self._current |= {path: _content(path) for path in changed}
-        self._stamps |= changed
+        changed = {path: stamp for path in paths if (stamp := _stamp(path)) != self._stamps.get(str(path))}
+        self._new_contents |= {path: _content(path) for path in changed}
+        self._stamps |= {str(path): stamp for path, stamp in changed.items()}
         return bool(changed)
 
     def _search(self) -> None:
-        paths = list(self._stamps)
+        paths = list(map(Path, self._stamps))
         with suppress(DataError):  # the files that are known still count
-            paths += self._read().paths
+            paths.extend(self._read().paths)
         self._refresh(dict.fromkeys(paths))
-        others = {content: path for path, content in self._current.items() if self._contents.get(path) != content}
+        before = dict(zip(self._listed.paths, self._listed.contents, strict=True))
+        now = before | self._new_contents
+        others = {content: path for path, content in now.items() if before.get(path) != content}
         self._moved = {
             path: others.get(content) or (path if _is_damaged(path) else None)
-            for path, content in self._contents.items()
-            if self._current[path] != content
+            for path, content in before.items()
+            if now[path] != content
         }
 
 

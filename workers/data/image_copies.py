@@ -13,6 +13,7 @@ import numpy as np
 from quorate.workers.data.disjoint_sets import DisjointSets
 from quorate.workers.data.image_contents import with_contents
 from quorate.workers.data.images import Images
+from quorate.workers.data.path_list import PathList
 from quorate.workers.data.thumbnails import Plane, Thumbnails, brightness, colour, halved
 
 CORRELATION = 0.999
@@ -40,7 +41,7 @@ def with_copies(images: Images, cache: Path) -> Images:
     if images.copies or images.is_pinned:
         return images
     images = with_contents(images)
-    sets = _copies(dict(zip(images.contents, images.paths, strict=True)), Thumbnails(cache))
+    sets = _copies(dict(zip(images.contents, PathList(images.paths).strings, strict=True)), Thumbnails(cache))
     return replace(images, copies=tuple(map(sets.root, images.contents)))
 
 
@@ -54,7 +55,7 @@ def are_copies(one: bytes, other: bytes) -> bool:
     )
 
 
-def _copies(files: Mapping[str, Path], thumbnails: Thumbnails) -> DisjointSets:
+def _copies(files: Mapping[str, str], thumbnails: Thumbnails) -> DisjointSets:
     """The sets of contents that show the same picture. files: by content."""
     pairs = _candidates(thumbnails.sketches(files))
     pixels = thumbnails.pixels({content: files[content] for pair in pairs for content in pair})

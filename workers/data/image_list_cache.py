@@ -6,6 +6,7 @@ others test on. If the list cannot be stored, each process reads the data set it
 
 import gzip
 import json
+import sys
 import time
 import zlib
 from collections.abc import Callable
@@ -18,6 +19,7 @@ import numpy as np
 
 from quorate.infra.files import write_whole
 from quorate.workers.data.images import Images
+from quorate.workers.data.path_list import PathList
 
 KEEP_S = 30 * 86_400.0
 """Seconds after which an old list is deleted when a new one is stored."""
@@ -77,6 +79,7 @@ def _to_json(images: Images) -> dict[str, Any]:
 
 def _from_json(stored: dict[str, Any]) -> Images:
     values: dict[str, Any] = {k: tuple(value) if isinstance(value, list) else value for k, value in stored.items()}
-    paths = {name: tuple(map(Path, stored[name])) for name in ("paths", "skipped")}
+    paths = {"paths": PathList(stored["paths"]), "skipped": tuple(map(Path, stored["skipped"]))}
+    values |= {name: tuple(map(sys.intern, stored[name])) for name in stored.keys() & {"domains", "clients", "parts"}}
     values["texts"] = tuple(map(tuple, stored.get("texts", ())))
     return Images(**values | paths | {"labels": np.array(stored["labels"], dtype=np.int64)})

@@ -16,6 +16,7 @@ from quorate.schemas.collected_errors import ErrorCollector
 from quorate.schemas.errors import DataError
 from quorate.schemas.names import alike, difference, normalise_name, reading
 from quorate.schemas.objective import Objective
+from quorate.workers.data.path_list import PathList
 from quorate.workers.pixels import image_files
 
 Indices = npt.NDArray[np.int64]
@@ -35,7 +36,7 @@ NO_CLASS = -1
 
 UNREADABLE_HINT = "repair the file, or leave such files out: data.params.on_unreadable: skip"
 
-_PER_IMAGE = ("paths", "domains", "clients", "parts", "groups", "texts", "names", "contents", "stamps", "copies")
+_PER_IMAGE = ("domains", "clients", "parts", "groups", "texts", "names", "contents", "stamps", "copies")
 
 
 @dataclass(frozen=True)
@@ -58,7 +59,7 @@ class Images:
     count, and groups only in the stratified split of each client.
     """
 
-    paths: tuple[Path, ...]
+    paths: Sequence[Path]
     labels: Indices
     domains: tuple[str, ...]
     classes: tuple[str, ...]
@@ -88,7 +89,8 @@ class Images:
         per_image: dict[str, Any] = {name: getattr(self, name) for name in _PER_IMAGE}
         per_image |= {name: tuple(values[i] for i in chosen) for name, values in per_image.items() if values}
         common = {name: getattr(self, name) for name in ("classes", "objective", "is_val_added", "is_pinned")}
-        return Images(labels=self.labels[indices], **per_image, **common)
+        paths = self.paths.strings if isinstance(self.paths, PathList) else self.paths
+        return Images(PathList(paths[i] for i in chosen), self.labels[indices], **per_image, **common)
 
     def class_counts(self) -> Indices:
         """The number of images of each class."""

@@ -31,7 +31,7 @@ class LazyImages:
     used: counts the images of this and of all selections from it. device: of the pixels.
     """
 
-    paths: tuple[Path, ...]
+    paths: Sequence[Path]
     backbone: Backbone
     used: UseCount = field(default_factory=UseCount, compare=False)
     device: torch.device = CPU

@@ -10,6 +10,7 @@ from collections.abc import Callable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from functools import cache
+from itertools import islice
 from pathlib import Path
 
 import numpy as np
@@ -41,24 +42,25 @@ class Thumbnails:
     def __init__(self, folder: Path) -> None:
         self._store = SqliteStore(folder / FILE, durable=False)
 
-    def sketches(self, files: Mapping[str, Path]) -> dict[str, bytes]:
+    def sketches(self, files: Mapping[str, str | Path]) -> dict[str, bytes]:
         """The sketch of each image."""
         return self._get("sketch", files, SKETCH_BITS // 8, _sketches)
 
-    def pixels(self, files: Mapping[str, Path]) -> dict[str, bytes]:
+    def pixels(self, files: Mapping[str, str | Path]) -> dict[str, bytes]:
         """The thumbnail of each image, for `brightness` and `colour`."""
         return self._get("thumbnail", files, SIDE**2 + 2 * COLOUR_SIDE**2, list)
 
     def _get(
-        self, kind: str, files: Mapping[str, Path], size: int, convert: Callable[[list[bytes]], list[bytes]]
+        self, kind: str, files: Mapping[str, str | Path], size: int, convert: Callable[[list[bytes]], list[bytes]]
     ) -> dict[str, bytes]:
-        stored: dict[str, bytes] = {}
+        found: dict[str, bytes] = {}
         with suppress(StoreError), self._store.reading() as read:  # without a cache it only takes longer
-            stored = read((f"{kind}:{content}" for content in files), size)
-        found = {key.partition(":")[2]: value for key, value in stored.items()}
+            remaining = iter(files)
+            while keys := {f"{kind}:{content}": content for content in islice(remaining, BATCH)}:
+                found |= {keys[key]: value for key, value in read(keys, size).items()}
         missing = [content for content in files if content not in found]
         for start in range(0, len(missing), BATCH):
-            made = _read_all({content: files[content] for content in missing[start : start + BATCH]})
+            made = _read_all({content: Path(files[content]) for content in missing[start : start + BATCH]})
             values = dict(zip(made, convert(list(made.values())), strict=True))
             with suppress(StoreError):
                 self._store.write({f"{kind}:{content}": value for content, value in values.items()})

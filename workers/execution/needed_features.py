@@ -9,6 +9,7 @@ from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.messages import ALL, Task
 from quorate.workers.data.features import Features
 from quorate.workers.data.owners import Owner, Owners
+from quorate.workers.data.path_list import PathList
 from quorate.workers.execution.resources import Resources
 from quorate.workers.execution.targets import caption_rows
 from quorate.workers.method import Method
@@ -33,7 +34,7 @@ class Need:
         if self.of_captions:
             caption_rows([texts for owner in self.owners for texts in owner.images.texts][start:], self.features)
         else:
-            self.features.images([path for owner in self.owners for path in owner.images.paths][start:])
+            self.features.images(PathList(*(owner.images.paths for owner in self.owners))[start:])
 
 
 def needs_of(task: Task, method: Method, resources: Resources) -> list[Need]:

@@ -28,6 +28,7 @@ from quorate.workers.data.image_contents import ImageTracker
 from quorate.workers.data.image_list_cache import FileId
 from quorate.workers.data.images import Images, Indices
 from quorate.workers.data.owners import Owner, Owners
+from quorate.workers.data.path_list import PathList
 from quorate.workers.data.train_test_split import all_for_testing
 from quorate.workers.execution.blob_client import BlobClient
 from quorate.workers.execution.run_data import RunData
@@ -178,7 +179,7 @@ class Resources:
         missing = [owner for owner in owners if setting.fingerprint not in self._encoded.get(owner, {})]
         if len(missing) < 2:
             return 0
-        paths = [path for owner in missing for path in owner.images.paths]
+        paths = PathList(*(owner.images.paths for owner in missing))
         try:
             new = self.features(setting.experiment.model.backbone).images(paths)
         except DataError:
@@ -210,7 +211,7 @@ class Resources:
         if setting.experiment.public is None:
             return (), torch.zeros(0, setting.dim), 0
         owner = self.public_owner(setting, run)
-        return owner.images.paths, *self._features_of(setting, owner)
+        return tuple(owner.images.paths), *self._features_of(setting, owner)
 
     def public_owner(self, setting: Setting, run: str) -> Owner:
         """The public images of an experiment that has some. Raises DataError, PluginError."""

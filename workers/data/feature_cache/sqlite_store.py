@@ -10,8 +10,8 @@ from pathlib import Path
 
 from quorate.schemas.errors import StoreError
 
-MMAP_SIZE = 2**31 - 65_536
-"""Bytes of a file that are read through shared mapped memory: SQLite's maximum."""
+MMAP_SIZE = 4 * 2**20
+"""Bytes of a file that are read through mapped memory. They count as memory of the process, so not all are."""
 
 KEYS_PER_QUERY = 500
 
