@@ -6,6 +6,7 @@ client depends neither on the worker nor on the attempt.
 
 import math
 import time
+from collections import ChainMap
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
@@ -89,6 +90,13 @@ class ClientTask:
         except DataError:  # `train` and `evaluate` say whose data it is
             return 0
         return self.resources.encode(self.setting, owners)
+
+    def most_copied(self) -> int:
+        """The images of the largest owner, if the task is a few passes over features and not many small steps."""
+        traits, owners = self.method.traits, ChainMap(self._owners.clients, self._owners.held_out)
+        if not (traits.cached and (traits.incremental or self.task.kind == "evaluate")):
+            return 0
+        return max((len(owners[slot.client].images) for slot in self.task.clients if slot.client in owners), default=0)
 
     def train(self) -> Iterator[ClientResult]:
         """The results of all clients, in order. Raises store errors, and any error if the task has a single client.

@@ -46,6 +46,7 @@ from quorate.workers.execution.blob_client import BlobClient, FutureUpload
 from quorate.workers.execution.cache_filler import CacheFiller, encode_before_joining, within_deadline
 from quorate.workers.execution.client_tasks import ClientTask
 from quorate.workers.execution.failures import machine_fault, redact_urls, task_failure, version_mismatch
+from quorate.workers.execution.freed_memory import returning_freed_memory
 from quorate.workers.execution.heartbeat import HEARTBEAT_S, INTERVAL_S, repeating, report
 from quorate.workers.execution.needed_features import needs_of
 from quorate.workers.execution.private_state import PrivateBlobs, PrivateFiles, PrivateStore
@@ -239,7 +240,8 @@ class Worker:
             keep=exact.extend,
         )  # fmt: skip
         encodes = clients.encode()
-        results = tuple(clients.train() if task.kind == "train" else clients.evaluate())
+        with returning_freed_memory(clients.most_copied()):
+            results = tuple(clients.train() if task.kind == "train" else clients.evaluate())
         variant = self._resources.features(setting.experiment.model.backbone).backbone.image_variant
         return TaskOutput(results=results, encodes=encodes, device=chosen, exact=tuple(exact), image_variant=variant)
 
