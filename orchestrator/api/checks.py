@@ -41,7 +41,8 @@ BATCH = 256
 def check_experiment(plan: Plan, environment: Settings, findings: Findings) -> None:
     """Check the data and the backbone."""
     experiment = plan.experiment
-    classes, paths = starting_model.classes_of(experiment, ()), tuple[Path, ...]()
+    classes = starting_model.classes_of(experiment, ())
+    paths: Sequence[Path] = ()
     if experiment.data is None:
         sites = ", ".join(experiment.sites or ())
         findings.add_fact(f"the data are at {sites}: each owner checks them there with `quorate check site.yaml`")

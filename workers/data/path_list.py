@@ -1,6 +1,5 @@
 """Many paths in little memory."""
 
-import operator
 import os
 from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
@@ -30,8 +29,8 @@ class PathList(Sequence[Path]):
     def __add__(self, other: Sequence[Path]) -> tuple[Path, ...]:
         return (*self, *other)
 
-    def __radd__(self, other: Sequence[Path]) -> Sequence[Path]:
-        return operator.iconcat(other, tuple(self))  # `+=` on a list comes here too, and must extend it
+    def __radd__(self, other: tuple[Path, ...]) -> tuple[Path, ...]:
+        return (*other, *self) if isinstance(other, tuple) else NotImplemented  # `+=` must extend a list in place
 
     def __eq__(self, other: object) -> bool:
         return tuple(self) == other
