@@ -172,7 +172,7 @@ class Logistic(Method):
         kept = client.private or _empty_state(client.train, heads)
         places, examples = _recognised(client.private.get(MARKS), client.train)
         targets, change = kept[TARGETS].clone(), torch.zeros_like(heads, dtype=torch.float64)
-        for (rows, y), some in zip(_chunks(examples), places.split(CHUNK), strict=True):
+        for (rows, y), some in zip(_chunks(examples), torch.split(places, CHUNK), strict=True):
             before, logits = kept[TARGETS][some], _logits(rows, heads)
             after = self._step(before if client.private else logits, logits, y, weights)
             change += torch.einsum("nck,nd->kcd", after.double() - before.double(), rows.double())
@@ -271,7 +271,7 @@ def _head(model: Tensors) -> torch.Tensor:
 
 def _chunks(examples: Examples) -> Iterator[tuple[torch.Tensor, torch.Tensor]]:
     """The rows z and the labels of CHUNK images at a time."""
-    for x, y in zip(examples.x.split(CHUNK), examples.y.split(CHUNK), strict=True):
+    for x, y in zip(torch.split(examples.x, CHUNK), torch.split(examples.y, CHUNK), strict=True):
         yield functional.pad(functional.normalize(x, dim=1), (0, 1), value=1.0), y
 
 
