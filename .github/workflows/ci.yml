@@ -22,7 +22,7 @@ jobs:
       - uses: actions/checkout@v4
       - uses: actions/setup-python@v5
         with: {python-version: "${{ matrix.python }}"}
-      - run: sudo apt-get update && sudo apt-get install -y --no-install-recommends prometheus faketime
+      - run: sudo apt-get update && sudo apt-get install -y --no-install-recommends prometheus faketime haproxy
       - uses: mamba-org/setup-micromamba@v2  # puts micromamba on the PATH
         with: {init-shell: none}
       - run: make servers
