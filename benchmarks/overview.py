@@ -58,7 +58,7 @@ found. Figures are medians. {_measured(where)} Peers: {peers}.
   {_measured(found.simulation.where)}
 
 Time from a failure to the next round, one run each. A round may close one second after three of four clients have
-answered, except in the last row.
+answered, except in the last row. {_measured(found.failures.where)}
 
 {failures.summary(found.failures)}"""
 
