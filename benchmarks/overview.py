@@ -17,9 +17,9 @@ from quorate.orchestrator.formatting import counted
 HEAD = """# Benchmarks
 
 `make bench` measures Quorate and writes this page. `python -m benchmarks details` prints the full method, every
-repetition and the machine's load from the stored results, and older measurements: icons, ViT-B/32 and a GPU. Brackets
-name the release and the machine. Intervals are 95 %, over five seeds. See also [accuracy on photographs](photos.md),
-[speed with a published model](backbones.md#speed) and [the papers' claims](methods.md).
+repetition and the machine's load from the stored results, and older measurements, such as those on icons and on a GPU.
+Brackets name the release and the machine. Intervals are 95 %, over five seeds. See also [accuracy on
+photographs](photos.md), [speed with a published model](backbones.md#speed) and [the papers' claims](methods.md).
 """
 
 PEERS = ("flwr", "nvflare", "pfl")
@@ -64,8 +64,6 @@ answered, except in the last row. {_measured(found.failures.where)}
 
 
 def _scale(results: Mapping[str, Any]) -> str:
-    alone, together = results["crowd"].walks
-    single, shared = (median(v.whole for v in walk.versions[1:]) for walk in (alone, together))
     few, *_, many = results["memory"].costs["all"]
     faster = {c.adapter: median(c.faster(0)) for c in results["many"].cases if (c.dim, c.epochs) == (512, 1)}
     soak = results["soak"]
@@ -73,8 +71,6 @@ def _scale(results: Mapping[str, Any]) -> str:
     lines = {
         "throughput": f"Two workers deliver {median(r.updates for r in results['throughput'].repetitions):.0f} "
         "asynchronous updates of 2 MiB per second through S3.",
-        "crowd": f"With `fedclip`, a version with 500 of 10,000 clients takes {single:.1f} s, or {shared:.1f} s with "
-        f"{together.clients_per_task} clients per task.",
         "many": f"Training 64 clients together is {faster['linear']:.1f} times as fast for linear heads, and "
         f"{faster['gate']:.1f} times for gates (features of length 512).",
         "memory": f"One process peaks at {few.peak_mb:.0f} MB with {few.clients} clients, and {many.peak_mb:.0f} MB "
