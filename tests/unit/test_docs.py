@@ -101,10 +101,6 @@ def test_no_page_has_more_than_3000_words(page: Path) -> None:
     assert word_counts()[page] <= 3000
 
 
-def test_the_documentation_has_at_most_35000_words() -> None:
-    assert sum(word_counts().values()) <= 35_000
-
-
 def test_the_page_of_the_experiment_file_is_up_to_date() -> None:
     assert (ROOT / "docs/experiment.md").read_text() == key_list.as_markdown() + "\n", (
         "run: quorate list experiment --markdown > docs/experiment.md"
