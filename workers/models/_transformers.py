@@ -5,6 +5,7 @@ differently is refused.
 """
 
 import json
+from contextlib import suppress
 from pathlib import Path
 from typing import Any, Literal, TypeVar
 
@@ -90,20 +91,40 @@ class _HiddenBar(tqdm):  # type: ignore[misc]
 
 
 def download(repo: str) -> Path:
-    """The folder of `NAME` or `NAME@REVISION` in the hub's cache, with one file of weights. Raises the hub's errors."""
+    """The folder of `NAME` or `NAME@REVISION` in the hub's cache, with one file of weights. Raises the hub's errors.
+
+    The hub is not asked about a model that is cached: a site may have no internet, and the weights must not change.
+    """
     from huggingface_hub import snapshot_download  # noqa: PLC0415
 
     name, _, revision = repo.partition("@")
+    if cached := _cached(name, revision or None):
+        return cached
     # Only snapshots: a mirror may give single files another revision, which would hide the cached weights.
     folder = Path(snapshot_download(name, revision=revision or None, allow_patterns=[CONFIG], tqdm_class=_HiddenBar))
     _parse(_Kind, _read(folder / CONFIG), Path(name))  # before gigabytes are downloaded
     for weights in WEIGHTS:
-        wanted = [CONFIG, "*processor_config.json", *TOKENIZER, weights]
         bar = _HiddenBar if (folder / weights).exists() else None
-        snapshot_download(name, revision=folder.name, allow_patterns=wanted, tqdm_class=bar)
+        snapshot_download(name, revision=folder.name, allow_patterns=_files(weights), tqdm_class=bar)
         if (folder / weights).exists():
             break
     return folder
+
+
+def _cached(name: str, revision: str | None) -> Path | None:
+    """The folder of a model in the hub's cache, if it has all the files that are needed."""
+    from huggingface_hub import snapshot_download  # noqa: PLC0415
+
+    for weights in WEIGHTS:
+        with suppress(OSError):  # there is no such folder, or its download was interrupted
+            folder = snapshot_download(name, revision=revision, allow_patterns=_files(weights), local_files_only=True)
+            if Path(folder, weights).exists() and Path(folder, CONFIG).exists():
+                return Path(folder)
+    return None
+
+
+def _files(weights: str) -> list[str]:
+    return [CONFIG, "*processor_config.json", *TOKENIZER, weights]
 
 
 def find(folder: Path) -> Checkpoint:
