@@ -17,7 +17,7 @@ from torch import nn
 from quorate.schemas.base import canonical
 from quorate.schemas.errors import ConfigError
 from quorate.workers import device as devices
-from quorate.workers.models import _prompt_embeddings, _siglip
+from quorate.workers.models import _block_statistics, _prompt_embeddings, _siglip
 from quorate.workers.models._any_batch import is_known, with_fixed_layout
 from quorate.workers.models._base import Backbone
 from quorate.workers.models._build import SHAPES_ONLY, Checkpoint, Precision, build, library
@@ -114,16 +114,19 @@ class Clip(Backbone):
 
     def encode_images(self, batch: torch.Tensor) -> torch.Tensor:
         """Features of preprocessed images: float32 (B, 3, H, W) -> float32 (B, D) on CPU, raw, not normalised."""
+        return self._encode_images(batch, (), self.dim)
+
+    def _encode_images(self, batch: torch.Tensor, blocks: Sequence[int], dim: int) -> torch.Tensor:
+        """`encode_images` with the statistics of these inner blocks. dim: the length of such a feature."""
         model, dtype = self._image_encoder, DTYPES[self.checkpoint.precision]
 
         def tower(rows: torch.Tensor) -> torch.Tensor:
             with torch.autocast(self.device.type, torch.bfloat16) if self._uses_autocast else nullcontext():
-                features: torch.Tensor = model.encode_image(rows.to(dtype))
-            return features
+                return _block_statistics.encode(model, rows.to(dtype), blocks)
 
         size = self.checkpoint.cpu_image_batch
         up_to = size if self._allows_any_batch("vision_cfg") else 0
-        return encode(tower, batch, self.device, self.dim, size, up_to=up_to)
+        return encode(tower, batch, self.device, dim, size, up_to=up_to)
 
     def encode_texts(self, texts: Sequence[str]) -> torch.Tensor:
         """Features of N texts: float32 (N, D) on CPU, raw, not normalised. Longer texts than the context are cut."""

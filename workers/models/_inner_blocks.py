@@ -1,0 +1,113 @@
+"""Which inner blocks of an image tower give statistics (`model.inner_blocks`), and a backbone that encodes them."""
+
+import re
+from collections.abc import Sequence
+from dataclasses import dataclass
+from functools import cached_property
+from pathlib import Path
+
+import torch
+from PIL import Image
+
+from quorate.schemas.base import canonical, digest
+from quorate.workers.models._base import Backbone
+from quorate.workers.models._clip import Clip
+from quorate.workers.pixels.image_transform import ImageTransform
+
+TIMM_TOWERS = {"base": (12, 768), "large": (24, 1024), "so400m": (27, 1152), "giantopt": (40, 1536)}
+"""The depth and the width of timm's SigLIP towers, whose configs name neither."""
+
+
+@dataclass(frozen=True)
+class InnerBlocks:
+    """numbers: of the blocks, from 1; none if the tower has no such blocks. width: the length of a token."""
+
+    numbers: tuple[int, ...] = ()
+    width: int = 0
+
+    @property
+    def shape(self) -> tuple[int, int]:
+        """How many vectors of statistics follow the embedding, and their length."""
+        return 2 * len(self.numbers), self.width
+
+
+def inner_blocks(backbone: Backbone) -> InnerBlocks:
+    """The blocks after a quarter, half and three quarters of a vision transformer. Builds no model."""
+    if not isinstance(backbone, Clip) or type(backbone).encode_images is not Clip.encode_images:
+        return InnerBlocks()
+    vision = backbone.checkpoint.architecture["vision_cfg"]
+    depth, width = vision.get("layers", 12), vision.get("width", 768)
+    if name := vision.get("timm_model_name"):
+        size = re.fullmatch(r"vit_([a-z0-9]+)_patch\d+_siglip_\d+", name)
+        depth, width = TIMM_TOWERS.get(size[1] if size else "", (None, 0))
+    if not isinstance(depth, int):  # a ResNet lists its stages
+        return InnerBlocks()
+    return InnerBlocks(tuple(sorted({max(1, depth * quarters // 4) for quarters in (1, 2, 3)})), width)
+
+
+class WithStatistics(Backbone):
+    """A CLIP whose image features are its embedding and the statistics of its inner blocks, in their own cache."""
+
+    def __init__(self, clip: Clip) -> None:
+        self._clip, self._blocks = clip, inner_blocks(clip)
+
+    @cached_property
+    def fingerprint(self) -> str:
+        """Hex sha256 over the CLIP's fingerprint and the blocks."""
+        return digest(canonical([self._clip.fingerprint, "inner blocks", self._blocks.numbers]))
+
+    @property
+    def dim(self) -> int:
+        """The length of the embedding and all statistics."""
+        count, width = self._blocks.shape
+        return self._clip.dim + count * width
+
+    def encode_images(self, batch: torch.Tensor) -> torch.Tensor:
+        """float32 (B, 3, H, W) -> float32 (B, dim), on the CPU."""
+        return self._clip._encode_images(batch, self._blocks.numbers, self.dim)
+
+    def encode_texts(self, texts: Sequence[str]) -> torch.Tensor:
+        """The embeddings of the texts, with zeros in place of statistics."""
+        return torch.nn.functional.pad(self._clip.encode_texts(texts), (0, self.dim - self._clip.dim))
+
+    @property
+    def scale(self) -> float:
+        """That of the CLIP."""
+        return self._clip.scale
+
+    def preprocess(self, image: Image.Image) -> torch.Tensor:
+        """As the CLIP does."""
+        return self._clip.preprocess(image)
+
+    @property
+    def transform(self) -> ImageTransform | None:
+        """That of the CLIP."""
+        return self._clip.transform
+
+    @property
+    def image_variant(self) -> str:
+        """That of the CLIP."""
+        return self._clip.image_variant
+
+    @property
+    def device(self) -> torch.device:
+        """That of the CLIP."""
+        return self._clip.device
+
+    @property
+    def is_slow(self) -> bool:
+        """As the CLIP is."""
+        return self._clip.is_slow
+
+    @property
+    def image_batch(self) -> int:
+        """That of the CLIP."""
+        return self._clip.image_batch
+
+    def use_cache(self, folder: Path) -> None:
+        """Let the CLIP remember the hash of its weights in this folder."""
+        self._clip.use_cache(folder)
+
+    def load_for_encoding(self) -> None:
+        """Build the CLIP. Raises ConfigError."""
+        self._clip.load_for_encoding()
