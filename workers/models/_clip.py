@@ -219,7 +219,7 @@ def _load_tokenizer(checkpoint: Checkpoint) -> Any:
         return library(checkpoint.config).get_tokenizer(checkpoint.name)
     length = checkpoint.architecture["text_cfg"]["context_length"]
     if checkpoint.vocabulary:
-        return _siglip.Tokenizer(checkpoint.vocabulary, length)
+        return _siglip.load_tokenizer(checkpoint.vocabulary, length)
     return library().SimpleTokenizer(context_length=length)
 
 

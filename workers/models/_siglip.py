@@ -1,5 +1,6 @@
 """SigLIP as Hugging Face's transformers saves it: its config as an architecture of open_clip, and its tokenizer.
 
+SigLIP 2 at a fixed resolution is the same model with Gemma's tokenizer.
 transformers leaves defaults out of its files, so those below must be its own.
 """
 
@@ -12,6 +13,9 @@ import torch
 from pydantic import BaseModel, Field, PositiveInt, model_validator
 
 VOCABULARY = "spiece.model"
+GEMMA_VOCABULARY = "tokenizer.model"
+VOCABULARIES = (VOCABULARY, GEMMA_VOCABULARY)
+"""The files of the tokenizers of SigLIP and SigLIP 2. The first that exists is used."""
 
 CPU_BATCH = 4
 """With towers of this size, larger batches are no faster on a CPU, and padding them takes seconds."""
@@ -79,14 +83,17 @@ class Config(BaseModel):
     text_config: _Text = _Text()
     vision_config: _Vision = _Vision()
 
-    def architecture(self) -> dict[str, Any]:
+    def architecture(self, vocabulary: Path) -> dict[str, Any]:
         """The model config for open_clip."""
+        text = self.text_config.for_open_clip()
+        if vocabulary.name == GEMMA_VOCABULARY:  # an export's tokenizer would keep capital letters
+            text["tokenizer_kwargs"] = {"clean": "lower"}
         return {
             "embed_dim": self.vision_config.hidden_size,
             "init_logit_bias": -10,
             "custom_text": True,
             "vision_cfg": self.vision_config.for_open_clip(),
-            "text_cfg": self.text_config.for_open_clip(),
+            "text_cfg": text,
         }
 
     def processor(self) -> dict[str, Any]:
@@ -112,8 +119,38 @@ class Tokenizer:
         """N texts -> int64 (N, context length)."""
         length = context_length or self.context_length
         rows = [self._encode(text)[: length - 1] for text in texts]
-        return torch.tensor([row + [self.eot_token_id] * (length - len(row)) for row in rows])
+        return torch.tensor([[*row, self.eot_token_id] + [self._filler] * (length - 1 - len(row)) for row in rows])
+
+    @property
+    def _filler(self) -> int:
+        return self.eot_token_id
 
     def _encode(self, text: str) -> list[int]:
         words = text.lower().translate(NO_PUNCTUATION).split()
         return list(self._pieces.encode(" ".join(words)))
+
+
+class GemmaTokenizer(Tokenizer):
+    """Gives the tokens of transformers' Siglip2Tokenizer: lower case, one end token, then padding.
+
+    Punctuation and spaces stay as they are.
+    """
+
+    @property
+    def _filler(self) -> int:
+        return int(self._pieces.pad_id())
+
+    def _encode(self, text: str) -> list[int]:
+        # Letter by letter, as in transformers: `str.lower` has a special form for the sigma that ends a Greek word.
+        return list(self._pieces.encode("".join(map(str.lower, text))))
+
+
+def find_vocabulary(folder: Path) -> Path | None:
+    """The file of the tokenizer in a model's folder."""
+    return next((folder / name for name in VOCABULARIES if (folder / name).exists()), None)
+
+
+def load_tokenizer(vocabulary: Path, context_length: int) -> Tokenizer:
+    """The tokenizer that a file belongs to."""
+    kind = GemmaTokenizer if vocabulary.name == GEMMA_VOCABULARY else Tokenizer
+    return kind(vocabulary, context_length)

@@ -24,7 +24,8 @@ CONFIG = "config.json"
 WEIGHTS = ("model.safetensors", "pytorch_model.bin")
 """The first that exists is used."""
 
-TOKENIZER = ("vocab.json", "tokenizer.json", "tokenizer_config.json", _siglip.VOCABULARY)
+TOKENIZER = ("vocab.json", "tokenizer.json", "tokenizer_config.json", *_siglip.VOCABULARIES)
+PROCESSOR = "*processor_config.json"
 
 Parsed = TypeVar("Parsed", bound=BaseModel)
 
@@ -102,7 +103,7 @@ def download(repo: str) -> Path:
         return cached
     # Only snapshots: a mirror may give single files another revision, which would hide the cached weights.
     folder = Path(snapshot_download(name, revision=revision or None, allow_patterns=[CONFIG], tqdm_class=_HiddenBar))
-    _parse(_Kind, _read(folder / CONFIG), Path(name))  # before gigabytes are downloaded
+    _kind(_read(folder / CONFIG), Path(name))  # before gigabytes are downloaded
     for weights in WEIGHTS:
         bar = _HiddenBar if (folder / weights).exists() else None
         snapshot_download(name, revision=folder.name, allow_patterns=_files(weights), tqdm_class=bar)
@@ -118,30 +119,51 @@ def _cached(name: str, revision: str | None) -> Path | None:
     for weights in WEIGHTS:
         with suppress(OSError):  # there is no such folder, or its download was interrupted
             folder = snapshot_download(name, revision=revision, allow_patterns=_files(weights), local_files_only=True)
-            if Path(folder, weights).exists() and Path(folder, CONFIG).exists():
+            if Path(folder, weights).exists() and Path(folder, CONFIG).exists() and _is_whole(Path(folder)):
                 return Path(folder)
     return None
 
 
+def _is_whole(snapshot: Path) -> bool:
+    """Whether a cached model has its small files too. Another program may have fetched only the weights."""
+    if (snapshot.parents[1] / "trees" / f"{snapshot.name}.json").exists():
+        return True  # the hub's library has compared the folder with this list of the model's files
+    needs_vocabulary = _read(snapshot / CONFIG).get("model_type") == "siglip"
+    return any(snapshot.glob(PROCESSOR)) and not (needs_vocabulary and _siglip.find_vocabulary(snapshot) is None)
+
+
 def _files(weights: str) -> list[str]:
-    return [CONFIG, "*processor_config.json", *TOKENIZER, weights]
+    return [CONFIG, PROCESSOR, *TOKENIZER, weights]
 
 
 def find(folder: Path) -> Checkpoint:
     """The checkpoint in a folder that `save_pretrained` wrote. Raises ConfigError."""
     config = _read(folder / CONFIG)
-    if _parse(_Kind, config, folder).model_type == "siglip":
+    if _kind(config, folder) == "siglip":
         return _find_siglip(folder, _parse(_siglip.Config, config, folder))
     return _find_clip(folder, _parse(_Config, config, folder))
 
 
+def _kind(config: dict[str, Any], folder: Path) -> str:
+    """`clip` or `siglip`, which is also the type of SigLIP 2 at a fixed resolution. Raises ConfigError."""
+    if config.get("model_type") == "siglip2":
+        raise ConfigError(
+            f"weights {folder}: NaFlex models, which take images of any shape, are not supported",
+            hint="use a SigLIP 2 with a fixed resolution, such as google/siglip2-base-patch16-224",
+        )
+    return _parse(_Kind, config, folder).model_type
+
+
 def _find_siglip(folder: Path, config: _siglip.Config) -> Checkpoint:
-    vocabulary = folder / _siglip.VOCABULARY
-    if not vocabulary.exists():
-        raise _unsupported(folder, f"it has no {vocabulary.name}, the file of SigLIP's tokenizer")
+    vocabulary = _siglip.find_vocabulary(folder)
+    if vocabulary is None:
+        raise ConfigError(
+            f"weights {folder}: it has no {_siglip.VOCABULARY} (SigLIP) or {_siglip.GEMMA_VOCABULARY} (SigLIP 2)",
+            hint="copy this file of the tokenizer from the published model into the folder",
+        )
     if _read(folder / "tokenizer_config.json").get("do_lower_case") is False:
         raise _unsupported(folder, "its tokenizer keeps capital letters")
-    architecture = config.architecture() | {"tokenizer": file_hash(vocabulary)}
+    architecture = config.architecture(vocabulary) | {"tokenizer": file_hash(vocabulary)}
     preprocess = _preprocess(folder, config.vision_config.image_size, config.processor())
     return Checkpoint(
         str(folder / CONFIG),

@@ -1,0 +1,105 @@
+"""A model is downloaded once. The hub is a mock on loopback."""
+
+import hashlib
+import json
+import shutil
+import threading
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+
+import pytest
+from huggingface_hub import constants
+
+from quorate.schemas.errors import ConfigError
+from quorate.workers.models._transformers import download
+
+NAME, COMMIT = "example/siglip", "a" * 40
+FILES = {
+    "config.json": b'{"model_type": "siglip"}',
+    "preprocessor_config.json": b"{}",
+    "tokenizer.model": b"pieces",
+    "model.safetensors": b"weights",
+}
+
+
+class Answers(BaseHTTPRequestHandler):
+    def do_GET(self):
+        path, files = self.path.partition("?")[0], self.server.files
+        self.server.requests.append(path)
+        if "/tree/" in path:
+            listed = [{"type": "file", "path": name, "size": len(data), "oid": name} for name, data in files.items()]
+            body = json.dumps(listed).encode()
+        elif path.startswith("/api/"):
+            body = json.dumps({"id": NAME, "sha": COMMIT, "siblings": [{"rfilename": name} for name in files]}).encode()
+        else:
+            body = files[path.rpartition("/")[2]]
+        self.send_response(200)
+        self.send_header("content-length", str(len(body)))
+        self.send_header("etag", f'"{hashlib.sha1(body).hexdigest()}"')
+        self.send_header("x-repo-commit", COMMIT)
+        self.end_headers()
+        if self.command == "GET":
+            self.wfile.write(body)
+
+    do_HEAD = do_GET
+
+    def log_message(self, *_):
+        pass
+
+
+@pytest.fixture
+def hub(tmp_path, monkeypatch):
+    with ThreadingHTTPServer(("127.0.0.1", 0), Answers) as server:
+        server.files, server.requests = dict(FILES), []
+        threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
+        address = f"http://127.0.0.1:{server.server_port}"
+        template = constants.HUGGINGFACE_CO_URL_TEMPLATE.replace(constants.ENDPOINT, address)
+        monkeypatch.setattr(constants, "HUGGINGFACE_CO_URL_TEMPLATE", template)
+        monkeypatch.setattr(constants, "ENDPOINT", address)
+        monkeypatch.setattr(constants, "HF_HUB_CACHE", str(tmp_path))
+        monkeypatch.setattr(constants, "HF_HUB_OFFLINE", False)
+        for name in ("HF_HUB_DISABLE_IMPLICIT_TOKEN", "HF_HUB_DISABLE_TELEMETRY", "HF_HUB_DISABLE_XET"):
+            monkeypatch.setattr(constants, name, True)
+        monkeypatch.setenv("no_proxy", "127.0.0.1")
+        yield server
+        server.shutdown()
+
+
+def contents(folder):
+    return {file.name: file.read_bytes() for file in folder.iterdir()}
+
+
+def forget_the_list_of_files(folder):
+    """As in a cache that transformers or an older library of the hub has filled."""
+    shutil.rmtree(folder.parents[1] / "trees", ignore_errors=True)
+
+
+@pytest.mark.parametrize("is_listed", [True, False])
+@pytest.mark.parametrize("repo", [NAME, f"{NAME}@{COMMIT}"])
+def test_the_hub_is_not_asked_about_a_cached_model(hub, repo, is_listed):
+    folder = download(repo)
+    assert contents(folder) == FILES
+    if not is_listed:
+        forget_the_list_of_files(folder)
+    hub.requests.clear()
+    assert download(repo) == folder
+    assert not hub.requests
+
+
+@pytest.mark.parametrize("is_listed", [True, False])
+@pytest.mark.parametrize("missing", FILES)
+def test_an_interrupted_download_fetches_what_is_missing(hub, missing, is_listed):
+    folder = download(NAME)
+    (folder / missing).resolve().unlink()
+    (folder / missing).unlink(missing_ok=True)
+    if not is_listed:
+        forget_the_list_of_files(folder)
+    hub.requests.clear()
+    assert contents(download(NAME)) == FILES
+    assert {path.rpartition("/")[2] for path in hub.requests} & FILES.keys() == {missing}
+
+
+def test_naflex_is_refused_before_its_weights_are_downloaded(hub):
+    hub.files["config.json"] = b'{"model_type": "siglip2"}'
+    with pytest.raises(ConfigError, match=f"{NAME}: NaFlex"):
+        download(NAME)
+    assert not any(path.endswith("model.safetensors") for path in hub.requests)
