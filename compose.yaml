@@ -66,7 +66,7 @@ services:
   # honours If-None-Match.
   minio:
     <<: *hardened
-    image: ${S3_IMAGE:-pgsty/silo:RELEASE.2026-09-03T13-18-01Z@sha256:b616a0cf8cb281e7e6bb3c9b1fb53875b4016a2878223925541c18f82d6c5ca3}
+    image: ${S3_IMAGE:-pgsty/silo:RELEASE.2026-11-12T00-00-00Z@sha256:c20d112390b9a9ce8c11b8af95ad35bcaa62f4759663c09c936cd8d2b511f329}
     command: [server, /data, --console-address, ":9001"]
     environment:
       MINIO_ROOT_USER: quorate
