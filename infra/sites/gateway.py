@@ -1,7 +1,10 @@
 """The gateway: HAProxy, which ends TLS on one public port and passes connections on to Redis or the S3.
 
-It tells the two apart by the first byte, so one host name or an IP address is enough. Of the S3 it exposes only the
-signed GET and PUT of grants.
+It tells the two apart by the first byte, so one host name or an IP address is enough.
+
+Of the S3 it exposes only what a grant needs. Stores read other headers and parameters as other operations, such as a
+copy, and several have not checked the signature for those. So the rules list what may pass, and refuse the rest. The
+store still has to check the signature itself.
 """
 
 import errno
@@ -46,19 +49,42 @@ backend redis
 backend s3
   mode http
   timeout http-request 30s
-  acl grant_method method GET PUT
-  acl in_bucket path_beg /{bucket}/
-  acl signed url_param(X-Amz-Signature) -m found
   http-request return status 200 if {{ path {health} }} {{ nbsrv(s3) gt 0 }}
   http-request return status 503 if {{ path {health} }}
-  http-request deny unless grant_method in_bucket signed
+  # One object of the bucket. No key needs an escape, an empty part, or a part that begins with a dot.
+  acl in_bucket path_beg /{bucket}/
+  acl plain_key url -m reg '^/[^/?]+(/[A-Za-z0-9_][A-Za-z0-9_.-]*)+[?]'
+  http-request deny unless in_bucket plain_key
+  # Workers write only into these folders. Commits and the loop's other records are JSON, and no upload is.
+  acl reads method GET
+  acl writes method PUT
+  acl upload path_reg '^/[^/]+/runs/[^/]+/(updates|private|personal|start)/'
+  acl record path_end .json
+  http-request deny unless reads || writes upload !record
+  # The parameters of a signature, in the order of the signer, and each at most once.
+  acl signed query -m reg '^\
+(X-Amz-Algorithm=AWS4-HMAC-SHA256&)?\
+(X-Amz-Credential=[A-Za-z0-9_.~%-]+%2Fs3%2Faws4_request&)?\
+(X-Amz-Date=[0-9]+T[0-9]+Z&)?\
+(X-Amz-Expires=[0-9]+&)?\
+(X-Amz-SignedHeaders=host(%3Bif-none-match)?&)?\
+X-Amz-Signature=[0-9a-f]+$'
+  http-request deny unless signed
+  # HTTP clients add these four by themselves, and the store does not need them.
+  http-request del-header accept
+  http-request del-header accept-encoding
+  http-request del-header connection
+  http-request del-header user-agent
+  acl known_headers req.hdr_names -m reg '^((host|content-length|if-none-match)(,|$))+$'
+  http-request deny unless known_headers
+  http-request set-header if-none-match * if writes
   server s3 {s3.host}:{s3.port} check inter 5s fastinter 500ms downinter 500ms rise 1
 """
 
 
 @dataclass(frozen=True)
 class Gateway:
-    """keys: the folder of keys. listen: by default all IPv4 addresses, on the public port.
+    """keys: the folder of keys. listen: by default the public port of all IPv4 addresses, or IPv6 if `public` is one.
 
     certificate, key: the user's; without them a private CA signs one.
     """
@@ -77,7 +103,7 @@ class Gateway:
     @property
     def bound(self) -> HostPort:
         """Where it listens."""
-        return self.listen or HostPort("0.0.0.0", self.public.port)
+        return self.listen or HostPort("::" if ":" in self.public.host else "0.0.0.0", self.public.port)
 
     def prepare(self) -> PublicAddress:
         """Check that it can start, write its certificate, and note its address for invitations. Raises ConfigError."""

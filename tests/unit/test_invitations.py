@@ -162,6 +162,14 @@ def test_a_restart_remembers_good_options_and_forgets_bad_ones(tmp_path: Path, m
     assert first.explain([])[1:3] == ["  quorate join keys.invitation", "  quorate join north.invitation IMAGES"]
 
 
+@pytest.mark.parametrize(
+    ("public", "bound"),
+    [("hub.example", "0.0.0.0:443"), ("192.0.2.1:8443", "0.0.0.0:8443"), ("[2001:db8::1]", "[::]:443")],
+)
+def test_the_gateway_listens_in_the_family_of_its_public_address(tmp_path: Path, public: str, bound: str) -> None:
+    assert str(gateway.Gateway(tmp_path, HostPort.parse(public)).bound) == bound
+
+
 def test_a_key_holder_is_a_name_or_a_url() -> None:
     assert [key_holder_option(text) for text in ("keys", "http://hub:7460")] == ["site:keys", "http://hub:7460"]
     with pytest.raises(ConfigError, match="--key-holder takes"):
