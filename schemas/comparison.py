@@ -1,5 +1,6 @@
 """A comparison of runs, as `quorate compare --json` prints it. Accuracies are 0 to 1."""
 
+import operator
 from typing import Any
 
 from pydantic import Field, NonNegativeInt
@@ -38,7 +39,7 @@ class ComparedRun(Frozen):
 
 
 class SeedGroup(Frozen):
-    """Runs that differ only in their seed.
+    """Runs that differ only in their seed, and had the same images.
 
     differs: the settings in which this group differs from the others, by path. estimates: those of `mean`, `gain`,
     `worst` and `held_out` over the finished runs; a seed that ran twice counts once, with its mean.
@@ -67,3 +68,4 @@ class Comparison(Frozen):
     runs: tuple[ComparedRun, ...]
     groups: tuple[SeedGroup, ...]
     differences: tuple[Difference, ...] = ()
+    notes: tuple[str, ...] = Field((), exclude_if=operator.not_, description="which runs had other test images")

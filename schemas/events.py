@@ -72,13 +72,18 @@ class StartedEvent(Facts):
 
 
 class DescribedEvent(Owners):
-    """The owners of version 0. skipped: unreadable files by site. unknown: names in `simulate`. missing: sites."""
+    """The owners of version 0. skipped: unreadable files by site. unknown: names in `simulate`. missing: sites.
+
+    images, test_images: in a simulation, digests of all images and of those that are tested on.
+    """
 
     classes: tuple[str, ...] | None = None
     fingerprint: str = ""
     skipped: dict[str, int] = {}
     unknown: dict[str, tuple[str, ...]] = {}
     missing: tuple[str, ...] = ()
+    images: str = ""
+    test_images: str = ""
 
 
 class JoinedEvent(Owners):

@@ -25,7 +25,7 @@ class Comparison:
 
     runs: a row for each run. groups: a row for each group of runs that differ only in their seed, with the means over
     them and their 95 % intervals (`accuracy_low`, `accuracy_high`). differences: a row for each group after the first,
-    with its paired differences from the first.
+    with its paired differences from the first. notes: which runs were tested on other images.
     """
 
     def __init__(self, found: comparison.Comparison, journals: Mapping[str, Sequence[Event]] | None = None) -> None:
@@ -36,6 +36,7 @@ class Comparison:
             for g in found.groups
         ]
         self.differences = [{"group": d.group, "minus": d.minus, **_columns(d.estimates)} for d in found.differences]
+        self.notes = list(found.notes)
 
     def report(self, path: str | Path = "comparison.html") -> Path:
         """Write a page with the curves of all runs, and return its path. Raises ConfigError."""
@@ -55,7 +56,7 @@ class Comparison:
         parts = [table(self.runs, ("run", "group", "seed", "status", "version", *measures))]
         if len(self.runs) > len(self.groups):
             parts += [paragraph("Means over seeds"), table(self.groups, ("group", "method", "seeds", *measures[1:]))]
-        return "".join(parts)
+        return "".join([*parts, *map(paragraph, self.notes)])
 
 
 def _columns(estimates: Mapping[str, Estimate]) -> Row:

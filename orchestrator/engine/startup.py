@@ -29,6 +29,7 @@ from quorate.orchestrator.simulation.simulator import Simulator
 from quorate.orchestrator.storage.commits import Commits
 from quorate.orchestrator.storage.journal import Journal
 from quorate.orchestrator.storage.lease import Lease
+from quorate.schemas._image_sets import digests
 from quorate.schemas.base import canonical
 from quorate.schemas.errors import BlobCorrupt, BlobExists, BlobMissing, CodecError, ConfigError, RunFailed
 from quorate.schemas.experiment import Setting
@@ -82,6 +83,7 @@ class Startup:
             domains={c: names for d in descriptions for c, names in d.domains.items()},
             classes=setting.classes, fingerprint=setting.fingerprint, unknown=self.simulator.unknown(clients),
             missing=sorted(task.site or "pool" for task in self.missing), **adapters(self.plan.method, clients),
+            **digests(setting.split),
         )  # fmt: skip
         for reason in (reason for d in descriptions for reason in site_warnings(self.plan, d)):
             self.journal.record("warned", self.clock.now(), 0, reason=reason)

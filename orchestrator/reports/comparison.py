@@ -1,8 +1,11 @@
-"""Compares runs by their events. Runs that differ only in their seed form a group. Never imports torch."""
+"""Compares runs by their events. Never imports torch.
+
+Runs that had the same images and differ only in their seed form a group.
+"""
 
 import re
 import string
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from statistics import fmean
 from typing import Any
@@ -11,6 +14,7 @@ from pydantic import ValidationError
 
 from quorate.orchestrator.formatting import dotted
 from quorate.orchestrator.reports.confidence_intervals import mean_interval
+from quorate.schemas._image_sets import ImageSet
 from quorate.schemas.base import canonical
 from quorate.schemas.comparison import ComparedRun, Comparison, Difference, Estimate, SeedGroup
 from quorate.schemas.errors import ConfigError
@@ -34,6 +38,7 @@ class _Run:
     line: ComparedRun
     experiment: Experiment
     settings: dict[str, Any]
+    images: ImageSet
 
 
 def compare(journals: Mapping[str, Sequence[Event]]) -> Comparison:
@@ -42,21 +47,19 @@ def compare(journals: Mapping[str, Sequence[Event]]) -> Comparison:
     if len(objectives := sorted({run.experiment.objective for run in runs})) > 1:
         message = f"accuracy means different things for the objectives {' and '.join(objectives)}"
         raise ConfigError(message, hint="compare the runs of one objective")
-    names: dict[bytes, str] = {}
-    groups: dict[str, list[_Run]] = {}
-    for run in runs:
-        name = names.setdefault(canonical(run.settings), _group_name(len(names)))
-        groups.setdefault(name, []).append(run)
-    settings = {name: dotted(members[0].settings) for name, members in groups.items()}
+    groups = _groups(runs)
+    names = {run.line.run: name for name, members in groups.items() for run in members}
+    settings = {name: dotted(members[0].settings) | _data(members[0], runs) for name, members in groups.items()}
     by_seed = {name: _by_seed(members) for name, members in groups.items()}
     first, *others = by_seed
     differences = [_difference(other, first, by_seed) for other in others]
     return Comparison(
-        runs=tuple(run.line.model_copy(update={"group": names[canonical(run.settings)]}) for run in runs),
+        runs=tuple(run.line.model_copy(update={"group": names[run.line.run]}) for run in runs),
         groups=tuple(
             _group(name, members, _differing(settings[name], settings.values())) for name, members in groups.items()
         ),
         differences=tuple(d for d in differences if d.estimates),
+        notes=tuple(_notes(runs)),
     )
 
 
@@ -101,7 +104,9 @@ def _read(name: str, events: Sequence[Event]) -> _Run:
         virtual=totals.started.virtual,
     )
     settings = _numbers(experiment.model_dump(mode="json", exclude={"name", "seed"}))
-    return _Run(line, experiment, {**settings, "code_version": totals.started.code_version})
+    return _Run(
+        line, experiment, {**settings, "code_version": totals.started.code_version}, ImageSet.of(experiment, events)
+    )
 
 
 def _numbers(value: Any) -> Any:
@@ -113,6 +118,51 @@ def _numbers(value: Any) -> Any:
     if isinstance(value, str) and NUMBER.fullmatch(value):
         value = float(value)
     return int(value) if isinstance(value, float) and value.is_integer() else value
+
+
+def _groups(runs: Iterable[_Run]) -> dict[str, list[_Run]]:
+    """The groups by name, in the order of their first runs."""
+    groups: dict[str, list[_Run]] = {}
+    for run in runs:
+        fitting = (name for name, members in groups.items() if _belongs(run, members))
+        groups.setdefault(next(fitting, _group_name(len(groups))), []).append(run)
+    return groups
+
+
+def _belongs(run: _Run, members: Sequence[_Run]) -> bool:
+    has_other_data = any(run.images.has_other_data(member.images) for member in members)
+    return not has_other_data and canonical(run.settings) == canonical(members[0].settings)
+
+
+def _data(run: _Run, runs: Iterable[_Run]) -> dict[str, str]:
+    """The images as a setting, named after the first run that had them."""
+    return {"images": f"as in {next(r for r in runs if not r.images.has_other_data(run.images)).line.run}"}
+
+
+def _notes(runs: Sequence[_Run]) -> Iterator[str]:
+    """Which runs were not tested on the images of the first run with their seed, or else of the first run."""
+    firsts = {run.line.seed: run for run in reversed(runs)}
+    causes: dict[tuple[str, str], list[str]] = {}
+    have_seeds_split = False
+    for run in runs:
+        first = runs[0] if firsts[run.line.seed] is run else firsts[run.line.seed]
+        if not run.images.has_other_test(first.images):
+            continue
+        if run.images.has_other_data(first.images):
+            causes.setdefault(("other data", _with_count(first)), []).append(_with_count(run))
+        elif run.line.seed == first.line.seed:
+            causes.setdefault(("another split", _with_count(first)), []).append(_with_count(run))
+        else:
+            have_seeds_split = True
+    for (cause, reference), others in causes.items():
+        why = f"{', '.join(others)} had {cause} than {reference}"
+        yield f"the test images differ, so the accuracies are not comparable: {why}"
+    if have_seeds_split:
+        yield "each seed draws other test images from the same data"
+
+
+def _with_count(run: _Run) -> str:
+    return f"{run.line.run} ({run.images.test_count:,} test images)"
 
 
 def _group_name(number: int) -> str:

@@ -41,6 +41,8 @@ def print_comparison(result: Comparison, console: Console) -> None:
     if result.differences:
         print_lines(console, "differences are paired by seed; an interval without 0 is significant at 95 %")
         print_lines(console, "(not corrected for the number of comparisons)")
+    if result.notes:
+        print_lines(console, "\n".join(["", *result.notes]), wrap=True)
 
 
 def group_line(group: SeedGroup) -> str:

@@ -181,6 +181,12 @@ def test_two_seeds_are_compared_and_shown() -> None:
     assert "mine-2" in str(compared) and "Means over seeds" in compared._repr_html_()
     with pytest.raises(ConfigError, match="there is nothing to compare"):
         quorate.compare([])
+    assert compared.notes == ["each seed draws other test images from the same data"]
+    Image.new("RGB", (16, 16), "red").save("images/flat/amber/000.png")  # as many images as before
+    changed = quorate.compare([*results, quorate.run(experiment(), seed=2, verbose=False)])
+    assert [row["group"] for row in changed.runs] == ["a", "a", "b"]
+    assert "mine-3 (12 test images) had other data than mine" in changed.notes[0]
+    assert all(changed.notes[0] in page for page in (changed._repr_html_(), changed.report().read_text()))
 
 
 def test_a_single_run_is_compared_and_two_of_the_same_name_are_refused() -> None:

@@ -11,10 +11,12 @@ from quorate.orchestrator.cli.multi_seed import MAX_SEEDS, parse_seeds
 from quorate.orchestrator.reports.comparison import compare, round_mode
 from quorate.orchestrator.reports.comparison_text import print_comparison
 from quorate.orchestrator.reports.confidence_intervals import mean_interval
+from quorate.schemas._image_sets import digests
 from quorate.schemas.comparison import Comparison, Estimate
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Rounds
 from quorate.schemas.run_records import Event
+from quorate.schemas.splits import SplitRecord
 from tests.support.toys import experiment
 
 T = {1: 12.706, 4: 2.776}
@@ -101,6 +103,52 @@ def test_a_number_is_the_same_however_a_run_has_stored_it() -> None:
 def test_another_version_of_the_code_is_another_group() -> None:
     found = compare({"x": journal(0, 0.6), "y": journal(1, 0.6, code="0.2.0")})
     assert [g.differs for g in found.groups] == [{"code_version": "0.1.0"}, {"code_version": "0.2.0"}]
+
+
+def on_images(seed: int, train: str, test: str, *, has_digests: bool = True, **changes: Any) -> list[Event]:
+    """A run in which ann has these images, one for each letter."""
+    record = SplitRecord(keys={"train": "".join(8 * c for c in train), "test": "".join(8 * c for c in test)})
+    clients = {"ann": {"train": len(train), "test": len(test)}, "bob": {}}
+    started, _, *rest = journal(seed, 0.6, **changes)
+    described = event("described", 1.0, 0, clients=clients, held_out=[], **digests(record if has_digests else None))
+    return [started, described, *rest]
+
+
+@pytest.mark.parametrize(
+    ("seed", "train", "test", "has_digests", "groups", "note"),
+    [
+        (0, "abc", "de", True, "aa", ""),
+        (0, "abc", "de", False, "aa", ""),
+        (1, "abd", "ce", True, "aa", "each seed draws other test images from the same data"),
+        (0, "abd", "ce", True, "aa", "y (2 test images) had another split than x (2 test images)"),
+        (0, "abc", "dz", True, "ab", "y (2 test images) had other data than x (2 test images)"),
+        (1, "abz", "ce", True, "ab", "y (2 test images) had other data than x (2 test images)"),
+        (1, "abc", "def", False, "ab", "y (3 test images) had other data than x (2 test images)"),
+        (0, "abcz", "de", True, "ab", ""),
+    ],
+)
+def test_other_images_are_another_group_and_other_test_images_are_named(
+    *, seed: int, train: str, test: str, has_digests: bool, groups: str, note: str
+) -> None:
+    found = compare({"x": on_images(0, "abc", "de"), "y": on_images(seed, train, test, has_digests=has_digests)})
+    assert "".join(run.group for run in found.runs) == groups
+    assert [text.rpartition(": ")[2] for text in found.notes] == ([note] if note else [])
+    assert note in " ".join(shown(found))
+    assert ("notes" in found.model_dump()) == bool(note)
+    if groups == "ab":
+        assert [group.differs for group in found.groups] == [{"images": "as in x"}, {"images": "as in y"}]
+
+
+def test_the_seeds_of_a_partition_that_leaves_images_out_stay_one_group() -> None:
+    pool = {"sites": None, "data": {"name": "shapes", "partition": {"name": "long_tailed", "params": {"clients": 2}}}}
+    runs = {f"r{i}": on_images(i, train, "de", has_digests=False, **pool) for i, train in enumerate(("ab", "abc"))}
+    assert [run.group for run in compare(runs).runs] == ["a", "a"]
+
+
+def test_the_images_of_a_site_that_joined_late_count() -> None:
+    joined = event("joined", 9.0, 1, clients={"cem": {"test": 4}}, held_out=[])
+    late = [*on_images(1, "abc", "de", has_digests=False), joined]
+    assert "y (6 test images) had other data" in compare({"x": on_images(0, "abc", "de"), "y": late}).notes[0]
 
 
 def test_a_line_tells_accuracy_bytes_and_seconds_of_the_last_version() -> None:

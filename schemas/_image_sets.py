@@ -1,0 +1,81 @@
+"""Which images a run had, as far as its events tell: their numbers, and in a simulation also digests.
+
+Sites send no digests, and runs of earlier releases have none.
+"""
+
+from collections.abc import Iterable
+from dataclasses import dataclass
+from typing import Self
+
+from quorate.schemas.base import digest
+from quorate.schemas.events import DescribedEvent, JoinedEvent, facts_of
+from quorate.schemas.experiment import Experiment
+from quorate.schemas.run_records import Event
+from quorate.schemas.splits import KEY_LENGTH, SplitRecord
+
+DEAL_OUT_ALL = ("by_domain", "dirichlet", "iid", "quantity", "shards")
+"""Partitions that give every image to a client. With others the seed may change the number of images."""
+
+UNLEARNED = ("test", "free")
+"""The uses of test images and of held-out ones."""
+
+
+def digests(record: SplitRecord | None) -> dict[str, str]:
+    """The facts `images` and `test_images` of the event `described`. The first is the same for every seed."""
+    if record is None:
+        return {}
+    tested = (text for use, text in record.keys.items() if use in UNLEARNED)
+    return {"images": _digest(record.keys.values()), "test_images": _digest(tested)}
+
+
+def _digest(texts: Iterable[str]) -> str:
+    keys = {text[i : i + KEY_LENGTH] for text in texts for i in range(0, len(text), KEY_LENGTH)}
+    return digest("".join(sorted(keys)).encode())[:16]
+
+
+@dataclass(frozen=True)
+class ImageSet:
+    """The images of a run. count, test_count: of its clients. A digest is empty if it is unknown."""
+
+    seed: int
+    count: int
+    test_count: int
+    count_depends_on_seed: bool
+    digest: str
+    test_digest: str
+
+    @classmethod
+    def of(cls, experiment: Experiment, events: Iterable[Event]) -> Self:
+        """Sites that joined late count too. Raises ConfigError if the events are damaged."""
+        described, clients = DescribedEvent(), dict[str, dict[str, int]]()
+        for facts in (facts_of(event) for event in events if event.event in ("described", "joined")):
+            if isinstance(facts, DescribedEvent):
+                described = facts
+            if isinstance(facts, DescribedEvent | JoinedEvent):
+                clients |= facts.clients
+        partition = experiment.data.partition if experiment.data else None
+        return cls(
+            seed=experiment.seed,
+            count=sum(sum(parts.values()) for parts in clients.values()),
+            test_count=sum(parts.get("test", 0) for parts in clients.values()),
+            count_depends_on_seed=partition is not None and partition.name not in DEAL_OUT_ALL,
+            digest=described.images,
+            test_digest=described.test_images,
+        )
+
+    def has_other_data(self, other: Self) -> bool:
+        """Whether the runs are known to have had different images, however they split them."""
+        may_vary = self.seed != other.seed and (self.count_depends_on_seed or other.count_depends_on_seed)
+        return _differ(self.digest, other.digest) or (self.count != other.count and not may_vary)
+
+    def has_other_test(self, other: Self) -> bool:
+        """Whether the test images differ. Without digests, other data count as other test images."""
+        if self.test_count != other.test_count:
+            return True
+        if self.test_digest and other.test_digest:
+            return self.test_digest != other.test_digest
+        return self.has_other_data(other)
+
+
+def _differ(one: str, other: str) -> bool:
+    return bool(one and other) and one != other
