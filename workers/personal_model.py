@@ -1,17 +1,32 @@
 """An owner's personal model: a blend of the joint model, the owner's own model and its mix of classes.
 
 It works with the logits of any method. The blend is itself a factor for these logits plus a linear head.
+
+An owner's images favour any blend that never names the classes that the owner lacks. So these classes keep the
+probability that the joint model gives them, and the blend only divides the rest.
 """
 
 import torch
 from torch import nn
+from torch.nn import functional
 
 from quorate.schemas.base import digest
+from quorate.workers.objectives import log_odds
 from quorate.workers.own_model import Head, OwnModel, brier, indicators, merit
 from quorate.workers.tensors import Tensors
 
 JOINT, OWN, MIX = (0.0, 0.25, 0.5, 1.0, 1.5), (0.0, 0.25, 0.5, 1.0), (0.0, 0.5, 1.0)
 """The weights that are tried for the scores of the two models, and for the log-frequencies of the classes."""
+
+_FEW, _SMALL_SHARE = 10, 1 / 8
+"""A class is scarce with fewer images than both _FEW and the owner's average class, or than this share of that."""
+
+_DOUBTS = (0.5, 1.0, 2.0, 4.0, 8.0, 16.0)
+"""What may be taken off the joint model's score of a class that the owner lacks. More is better in the owner's own
+mix of classes and finds fewer images of that class."""
+
+_MOST_SPOILED = 0.15
+"""The share of the validation images, besides one, that the kept classes may cost."""
 
 
 class PersonalModel(nn.Module):
@@ -20,11 +35,13 @@ class PersonalModel(nn.Module):
     factor: torch.Tensor
     bias: torch.Tensor
     weight: torch.Tensor | None
+    kept: torch.Tensor | None
+    doubt: torch.Tensor
 
     def __init__(self, joint: nn.Module, tensors: Tensors) -> None:
         super().__init__()
         self.joint = joint
-        for name in ("factor", "bias", "weight"):
+        for name in ("factor", "bias", "weight", "kept", "doubt"):
             self.register_buffer(name, tensors.get(name))
 
     def forward(self, x: torch.Tensor) -> torch.Tensor:
@@ -33,7 +50,13 @@ class PersonalModel(nn.Module):
 
     def blend(self, logits: torch.Tensor, x: torch.Tensor) -> torch.Tensor:
         """The logits of the joint model for x -> those of this one."""
-        return self.factor * logits + (self.bias if self.weight is None else Head(self.weight, self.bias)(x))
+        blended = self.factor * logits + (self.bias if self.weight is None else Head(self.weight, self.bias)(x))
+        if self.kept is None:
+            return blended
+        if len(self.kept) == len(self.bias):
+            return _keep_classes(logits, blended, self.kept, self.doubt)
+        odds = _keep_labels(log_odds(logits), log_odds(blended), self.kept, self.doubt)
+        return functional.pad(odds, (0, 1))  # the neutral logit
 
 
 def adapt(joint: torch.Tensor, own: OwnModel | None, train: torch.Tensor, val: torch.Tensor, balanced: bool) -> Tensors:
@@ -49,13 +72,14 @@ def adapt(joint: torch.Tensor, own: OwnModel | None, train: torch.Tensor, val: t
     parts = torch.stack([joint, own.validation if own else joint, mix.expand_as(joint)], dim=2)
     blends = torch.cartesian_prod(*map(torch.tensor, (JOINT, OWN if own else (0.0,), MIX)))
     losses = torch.stack([brier(parts @ blend, val, balanced) for blend in blends])
-    factor, of_own, of_mix = merit(losses) @ blends
+    average = merit(losses) @ blends
+    factor, of_own, of_mix = average
     head = {"bias": of_mix * sign * _log_frequencies(torch.cat([train, val]), classes)}
     if own:
         head = {"bias": head["bias"] + of_own * own.head.bias, "weight": of_own * own.head.weight}
     if val.dim() > 1:  # the neutral logit gets nothing
         head = {name: torch.cat([t, torch.zeros_like(t[:1])]) for name, t in head.items()}
-    return head | {"factor": factor.reshape(1).clone()}
+    return head | {"factor": factor.reshape(1).clone()} | _keeping(joint, parts @ average, train, val, balanced)
 
 
 def folder_name(client: str, version: int) -> str:
@@ -66,7 +90,56 @@ def folder_name(client: str, version: int) -> str:
 def fits(tensors: Tensors, classes: int, dim: int | None) -> bool:
     """Whether these are the tensors of a PersonalModel. dim: of the features; None for a model that takes images."""
     shapes = {"factor": (1,), "bias": (classes,)} | ({"weight": (classes, dim)} if dim else {})
-    return {name: tuple(t.shape) for name, t in tensors.items()} == shapes
+    keeping = ({"kept": (count,), "doubt": (1,)} for count in (classes, classes - 1))  # without a neutral logit
+    return {name: tuple(t.shape) for name, t in tensors.items()} in (shapes, *(shapes | more for more in keeping))
+
+
+def _keeping(
+    joint: torch.Tensor, blended: torch.Tensor, train: torch.Tensor, val: torch.Tensor, balanced: bool
+) -> Tensors:
+    """The tensors that keep scarce classes, with the least doubt that the validation images allow.
+
+    There are none if the owner has enough of each class, or if the joint model sees a scarce one everywhere.
+    joint, blended: scores (N, K) for the validation images.
+    """
+    kept = _scarcity(indicators(torch.cat([train, val]), joint.shape[1]).sum(dim=0))
+    if not kept.any():
+        return {}
+    keep = _keep_classes if val.dim() == 1 else _keep_labels
+    allowed = _mistakes(blended, val) + 1 + _MOST_SPOILED * len(val)
+    for doubt in torch.tensor((0.0, *_DOUBTS) if balanced else _DOUBTS):
+        if _mistakes(keep(joint, blended, kept, doubt), val) <= allowed:
+            return {"kept": kept, "doubt": doubt.reshape(1).clone()}
+    return {}
+
+
+def _scarcity(counts: torch.Tensor) -> torch.Tensor:
+    """From 1 for a class without images to 0 for one with enough."""
+    average = max(1.0, float(counts.sum() / counts.count_nonzero().clamp(min=1)))
+    return (1 - counts / max(_SMALL_SHARE * average, min(average, _FEW))).clamp(min=0)
+
+
+def _keep_classes(joint: torch.Tensor, blended: torch.Tensor, kept: torch.Tensor, doubt: torch.Tensor) -> torch.Tensor:
+    """Logits (B, K) with which each class has the share `kept` of its joint probability. The blend divides the rest."""
+    probabilities = (joint - doubt * kept).softmax(dim=1)
+    rest = ((1 - kept) * probabilities).sum(dim=1, keepdim=True)
+    return _log(kept * probabilities + rest * blended.softmax(dim=1))
+
+
+def _keep_labels(joint: torch.Tensor, blended: torch.Tensor, kept: torch.Tensor, doubt: torch.Tensor) -> torch.Tensor:
+    """As `_keep_classes`, for the log-odds of several labels, each by itself."""
+    joint = joint - doubt * kept
+    has, lacks = (kept * (sign * joint).sigmoid() + (1 - kept) * (sign * blended).sigmoid() for sign in (1, -1))
+    return _log(has) - _log(lacks)
+
+
+def _log(probabilities: torch.Tensor) -> torch.Tensor:
+    return probabilities.clamp(min=1e-30).log()
+
+
+def _mistakes(scores: torch.Tensor, y: torch.Tensor) -> float:
+    """Wrong classes, or wrong decisions on single labels."""
+    return float(((scores.argmax(dim=1) if y.dim() == 1 else scores > 0) != y).sum())
 
 
 def _log_frequencies(y: torch.Tensor, classes: int) -> torch.Tensor:
