@@ -24,6 +24,7 @@ class AdapterFacts(Frozen):
     file with all of them names its tensors `<group>/<name>`, and has the group of each client in `groups`. client: the
     client of a personal model, whose private state has the prefix PRIVATE. sha256: of the tensors.
     thresholds: for each class, the probability above which an image gets it as a label; without them one half.
+    inner_blocks: the model also takes statistics of the backbone's inner blocks.
     """
 
     method: Choice
@@ -40,6 +41,7 @@ class AdapterFacts(Frozen):
     version: NonNegativeInt
     sha256: Sha256
     thresholds: tuple[Share, ...] = Field(default=(), exclude_if=operator.not_)
+    inner_blocks: bool = Field(default=False, exclude_if=operator.not_)
 
     @property
     def fit(self) -> Fit | None:

@@ -70,12 +70,15 @@ class Model(Frozen):
     fit: how an image becomes a square: `crop` keeps its middle, `pad` adds black borders, and `squash` distorts it.
     With null the backbone decides: SigLIP squashes, and most others crop.
     backbone: the frozen CLIP: a plugin, or the name of a model on the Hugging Face hub.
+    inner_blocks: also encode statistics of three inner blocks of the image tower, which keep the texture that the
+    embedding has lost. `logistic` uses them; other methods take the embedding, from the same cache.
     prompts: texts with `{}` for the class name; their features are averaged.
     classes: null stands for the classes of all clients, sorted.
     """
 
     fit: Fit | None = Field(default=None, exclude_if=operator.not_)  # first, because `_complete` reads it
     backbone: Choice = Field(default=Choice(name="tiny"), validate_default=True)
+    inner_blocks: bool = Field(default=False, exclude_if=operator.not_)
     prompts: tuple[str, ...] = ("a picture of a {}",)
     classes: tuple[Label, ...] | None = None
 

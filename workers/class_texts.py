@@ -59,6 +59,9 @@ def check_classes(setting: Setting, method: Method, backbone: Backbone) -> Class
     same = [g for g in _groups(setting.texts, SAME) if not _can_learn(setting, method, backbone, *g[:2])]
     hopeless = {setting.classes[i] for group in same for i in group}
     warnings = tuple(_warnings(setting, backbone, [name for name in setting.classes if name not in hopeless]))
+    if setting.experiment.model.inner_blocks and method.traits.inner_blocks and not setting.statistics:
+        reason = f"{_clip(setting)} is not a vision transformer with known blocks"
+        warnings += (f"model.inner_blocks has no effect, because {reason}: the run uses its embedding",)
     if not same:
         return ClassCheck(None, warnings)
     names = [setting.classes[i] for i in same[0]]
@@ -162,7 +165,7 @@ def _tells_apart(setting: Setting, method: Method, backbone: Backbone, one: int,
     model = method.build(setting, ALL, draw)
     for parameter in model.parameters():
         parameter.add_(0.05 * torch.randn(parameter.shape, generator=draw))
-    x = torch.randn(4, setting.dim, generator=draw)
+    x = torch.randn(4, setting.dim + method.traits.inner_blocks * sum(setting.statistics), generator=draw)
     if not method.traits.cached:
         x = torch.stack([backbone.preprocess(Image.new("RGB", (64, 64), colour)) for colour in ("white", "red")])
     logits = model(x)

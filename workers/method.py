@@ -26,6 +26,10 @@ if TYPE_CHECKING:
 SOLVER = "solver."
 """How the names of those tensors of a model begin that only serve its training. `start_from` leaves them behind."""
 
+INNER = "inner_blocks."
+"""How the names of those tensors begin, perhaps after SOLVER, that need the statistics of inner blocks. The others
+are a whole model on the embedding, which serves sites that took no part."""
+
 NOISE = "privacy.noise"
 """With the sums of a method that `clips`, in a run with `privacy`: the standard deviation of the noise in them."""
 
@@ -58,6 +62,8 @@ class Traits:
     once: the tensors of `form` that only the first update of an `incremental` client has.
     clips: an update is a sum to which no image adds more than an L2 norm of 1, nor any of `Client.groups`, whatever the
     incoming model is. `merge` gets the plain sum of the updates in float64. Privacy per image or group relies on it.
+    inner_blocks: it uses the statistics of `model.inner_blocks`. A feature is then the embedding followed by the
+    vectors of `Setting.statistics`, each scaled to length 1. See INNER for the names of its tensors.
     """
 
     sums: bool = True
@@ -78,6 +84,7 @@ class Traits:
     incremental: bool = False
     once: tuple[str, ...] = ()
     clips: bool = False
+    inner_blocks: bool = False
 
 
 @dataclass(frozen=True)

@@ -19,6 +19,15 @@ CANDIDATES = (*product(PENALTIES, (1.0, 0.0)), (100.0, 1.0))
 """The L2 penalty, relative to the variance of the features, and the weight of the zero-shot head that it pulls to.
 An owner without validation images takes the first. The last is next to zero-shot itself."""
 
+_INNER_CANDIDATES = tuple(product((0.003, 0.0003, 0.03, 0.3), (1.0, 0.0)))
+"""More candidates for features with statistics of inner blocks. The others then take only the embedding."""
+
+_VARIANCE_FLOOR = 0.1
+"""What is added to the variance of a statistic before it is standardised, as a share of the mean variance."""
+
+_MOST_AXES = 1024
+"""Principal axes of features with statistics come from at most so many images, which bounds the time to find them."""
+
 NEGLIGIBLE = 0.02
 """A candidate with a smaller share is not fitted again."""
 
@@ -62,16 +71,19 @@ def fit_alone(
     """Weigh the candidates on the validation images, fit them again with these images, and average them.
 
     zero_shot: the weight (K, D) of the zero-shot head. balanced: all classes count the same.
+    Features that are longer than D have statistics of inner blocks, as methods with that trait get them.
     Raises OutOfTime when `time.monotonic` passes `until`.
     """
-    candidates = torch.tensor(CANDIDATES)
+    has_statistics = train.x.shape[1] > zero_shot.shape[1]
+    fit = _fit_both_kinds if has_statistics else _fit
+    candidates = _candidates_of_both_kinds() if has_statistics else torch.tensor(CANDIDATES)
     scores = (
-        _fit([train], zero_shot, candidates, balanced, until)(val.x) if len(val) else torch.zeros(1, 0, len(zero_shot))
+        fit([train], zero_shot, candidates, balanced, until)(val.x) if len(val) else torch.zeros(1, 0, len(zero_shot))
     )
     shares = merit(brier(scores, val.y, balanced))
     kept = (shares > NEGLIGIBLE).nonzero()[:, 0]
     shares = shares[kept] / shares[kept].sum()
-    heads = _fit([train, val], zero_shot, candidates[kept], balanced, until)
+    heads = fit([train, val], zero_shot, candidates[kept], balanced, until)
     weight, bias, validation = (torch.tensordot(shares, t, dims=1) for t in (heads.weight, heads.bias, scores[kept]))
     return OwnModel(Head(weight, bias), validation)
 
@@ -118,6 +130,69 @@ def _fit(
     solved = _solve(x, prior * scores, y, image_weights(y, balanced)[:, None], penalty, until=until)
     learned = solved[:, :-1].mT @ axes
     return Head(prior * zero_shot + learned, BIAS_INPUT * solved[:, -1] - learned @ centre)
+
+
+def _candidates_of_both_kinds() -> torch.Tensor:
+    """Rows of a penalty, a prior, and 1 if the candidate takes the statistics. These come first."""
+    return torch.tensor([*((*inner, 1.0) for inner in _INNER_CANDIDATES), *((*other, 0.0) for other in CANDIDATES)])
+
+
+def _fit_both_kinds(
+    parts: list[Examples], zero_shot: torch.Tensor, candidates: torch.Tensor, balanced: bool, until: float
+) -> Head:
+    """A head on the whole feature for each of `_candidates_of_both_kinds`."""
+    dim, first = zero_shot.shape[1], parts[0].x[0]
+
+    def widened(weight: torch.Tensor) -> torch.Tensor:  # all features have one length, and their embeddings length 1
+        return functional.pad(weight * first.norm(), (0, len(first) - dim))
+
+    inner, others, heads = candidates[candidates[:, 2] == 1, :2], candidates[candidates[:, 2] == 0, :2], []
+    if len(inner):
+        heads.append(_fit_standardised(parts, widened(zero_shot), inner, balanced, until=until, dim=dim))
+    if len(others):
+        found = _fit([Examples(part.x[:, :dim], part.y) for part in parts], zero_shot, others, balanced, until)
+        heads.append(Head(widened(found.weight), found.bias))
+    return Head(torch.cat([head.weight for head in heads]), torch.cat([head.bias for head in heads]))
+
+
+def _fit_standardised(
+    parts: list[Examples], zero_shot: torch.Tensor, candidates: torch.Tensor, balanced: bool, *, until: float, dim: int
+) -> Head:
+    """As `_fit`, with the same variance for each statistic. dim: of the embedding, which is scaled as a whole.
+
+    If the axes come from a sample of the images, what lies outside of them is an input too.
+    """
+    x, y = functional.normalize(torch.cat([part.x for part in parts]), dim=1), torch.cat([part.y for part in parts])
+    centre, scores = x.mean(dim=0), x @ zero_shot.T
+    x -= centre
+    scale = _standardising(x.square().mean(dim=0), dim)
+    x *= scale
+    sample = x[:: math.ceil(len(x) / _MOST_AXES)]
+    axes, is_sampled = _axes_of_few(sample), len(sample) < len(x)
+    inputs = x @ axes.T
+    inputs = torch.cat([inputs, x.addmm_(inputs, axes, alpha=-1)], dim=1) if is_sampled else inputs
+    inputs = functional.pad(inputs, (0, 1), value=BIAS_INPUT)
+    penalty, prior = candidates.T[:, :, None, None]
+    solved = _solve(inputs, prior * scores, y, image_weights(y, balanced)[:, None], penalty, until=until)
+    along, outside = solved[:, : len(axes)].mT, solved[:, len(axes) : -1].mT
+    learned = scale * (outside + (along - outside @ axes.T) @ axes if is_sampled else along @ axes)
+    return Head(prior * zero_shot + learned, BIAS_INPUT * solved[:, -1] - learned @ centre)
+
+
+def _standardising(variances: torch.Tensor, dim: int) -> torch.Tensor:
+    """A factor for each number of a feature, after which their variances add up to about 1."""
+    embedding, statistics = variances[:dim], variances[dim:]
+    variances = torch.cat([embedding.mean().expand(dim), statistics + _VARIANCE_FLOOR * statistics.mean()])
+    return (len(variances) * variances).clamp(min=1e-4).rsqrt()
+
+
+def _axes_of_few(x: torch.Tensor) -> torch.Tensor:
+    """The principal axes of fewer images than features: (N, D) -> at most N orthonormal rows."""
+    x = x.double()
+    values, vectors = torch.linalg.eigh(x @ x.T)
+    kept = values > 1e-8
+    axes: torch.Tensor = (vectors[:, kept] / values[kept].sqrt()).T @ x
+    return axes.float()
 
 
 def _principal_axes(x: torch.Tensor) -> torch.Tensor:

@@ -13,6 +13,7 @@ from quorate.schemas import experiment
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import ConfigError
 from quorate.workers.data.features import Features
+from quorate.workers.models._inner_blocks import inner_blocks
 from quorate.workers.objectives import names_and_texts
 from quorate.workers.plugins import load
 
@@ -55,6 +56,8 @@ class Setting:
     dim: D, the length of a feature. fingerprint: a hash of the backbone.
     tower: the text tower, for learning prompts. vision: the image tower, for training inside it. None if there is none.
     features: encodes images with the backbone. backbones: loads another backbone.
+    statistics: with `model.inner_blocks`, the length of each vector of statistics that follows the embedding in a
+    feature. It is only for methods with the trait of that name.
     """
 
     experiment: experiment.Experiment
@@ -67,6 +70,7 @@ class Setting:
     vision: ImageTower | None = None
     features: Features | None = None
     backbones: Callable[[Choice], Features] | None = None
+    statistics: tuple[int, ...] = ()
 
     def with_backbone(self, backbone: Choice | None) -> "Setting":
         """The same classes with another backbone; None keeps this one. `model.fit` holds for it. Raises ConfigError."""
@@ -74,7 +78,8 @@ class Setting:
         if backbone is None or backbone == self.experiment.model.backbone:
             return self
         assert self.backbones is not None, "`agree` sets it"
-        features, model = self.backbones(backbone), self.experiment.model.model_copy(update={"backbone": backbone})
+        changes = {"backbone": backbone, "inner_blocks": False}
+        features, model = self.backbones(backbone), self.experiment.model.model_copy(update=changes)
         changed = self.experiment.model_copy(update={"model": model})
         agreed = experiment.Setting(experiment=changed, classes=self.classes, fingerprint=features.backbone.fingerprint)
         return agree(agreed, features, self.backbones).to(self.texts.device)
@@ -111,6 +116,7 @@ def agree(
         vision=features.backbone if isinstance(features.backbone, ImageTower) else None,
         features=features,
         backbones=backbones or partial(_features, features.cache.folder),
+        statistics=inner_blocks(features.backbone).statistics if agreed.experiment.model.inner_blocks else (),
     )
 
 

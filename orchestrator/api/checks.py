@@ -23,6 +23,7 @@ from quorate.schemas.experiment import SiteData
 from quorate.schemas.objective import FEWEST_CLASSES, IN_WORDS
 from quorate.schemas.splits import EarlierRun
 from quorate.workers.class_texts import name_warnings
+from quorate.workers.data._statistics import image_features
 from quorate.workers.data.features import Features
 from quorate.workers.data.image_contents import with_contents
 from quorate.workers.data.image_copies import with_copies
@@ -68,7 +69,8 @@ def check_experiment(plan: Plan, environment: Settings, findings: Findings) -> N
         _check_shapes(paths, plan.backbone if is_loaded else None, findings)
     if is_loaded and plan.backbone.is_slow and not findings.problems:
         with findings.step("timing the backbone", LOADING_S):
-            findings.facts += encoding_time(Features(plan.backbone, environment.cache), paths)
+            features, wider = Features(plan.backbone, environment.cache), experiment.model.inner_blocks
+            findings.facts += encoding_time(image_features(features, with_statistics=wider), paths)
 
 
 def check_site(site: SiteData, environment: Settings, findings: Findings) -> None:

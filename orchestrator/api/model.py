@@ -31,7 +31,7 @@ class Model(nn.Module):
     @standard_settings()
     def forward(self, images: torch.Tensor) -> torch.Tensor:
         """(B, 3, H, W) -> (B, classes), on the CPU. After training on captions: embeddings (B, D)."""
-        x = self._classifier.features.backbone.encode_images(images) if self.adapter.cached else images
+        x = self._classifier._image_features.backbone.encode_images(images) if self.adapter.cached else images
         device = self._classifier.device
         with torch.no_grad():
             probabilities: torch.Tensor = self.adapter.to(device)(x.to(device, torch.float32))

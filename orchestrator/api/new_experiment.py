@@ -54,7 +54,7 @@ name: {name}
   {hold_out}
 model:
   backbone: {backbone}
-  # {reason}{fit}
+  # {reason}{fit}{inner_blocks}
 {method}
 rounds:
   versions: 20
@@ -62,6 +62,7 @@ rounds:
   quorum: {quorum}  # how many updates make a new version
   floor: {floor}  # with how many a round may close at its deadline
 {evaluate}"""
+_INNER_BLOCKS = "\n  inner_blocks: true  # also use texture from inside the image tower"
 PERSONAL = """\
 evaluate:
   personal: true  # each owner adapts the joint model to its own images
@@ -107,6 +108,7 @@ def propose(images: Path, root: str, name: str, cache: Path, choices: Choices | 
         backbone=AUTO_PRECISION if backbone == PHOTOS else backbone,
         reason=reason,
         fit=f"\n  fit: {fit}  # {why}" if fit else "",
+        inner_blocks=_INNER_BLOCKS if backbone == PHOTOS and found.objective == "single_label" else "",
         method=_method_text(found),
         in_flight=in_flight,
         quorum=ceil(0.75 * in_flight),

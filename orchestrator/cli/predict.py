@@ -72,6 +72,8 @@ def _load(
         read = with_weights(chosen(path, group, wanted.client, plugins, wanted.site), weights)
     if read.facts.client is None and has_personal_models(read.facts.method.name, plugins):
         print_error(f"this is the shared model, but {read.facts.method.name} trains personal ones: --client takes one")
+    if read.facts.inner_blocks and read.facts.client is None:
+        print_error("this model is for the owners that trained it; for images of another site, add --group visitors")
     use_exact_arithmetic()
     return classifier(read, settings.read().cache, plugins)
 

@@ -17,8 +17,9 @@ from quorate.schemas.experiment import Experiment, Setting
 from quorate.schemas.messages import ALL, VISITORS
 from quorate.schemas.names import reading, unknown_names
 from quorate.schemas.splits import EarlierRun, SplitChanges, SplitRecord
-from quorate.workers.inference.adapter_file import Adapter, by_group
+from quorate.workers.inference.adapter_file import Adapter, by_group, of_group
 from quorate.workers.method import SOLVER, Method, State
+from quorate.workers.methods._visitors import needs_statistics
 from quorate.workers.tensors import Tensors
 
 
@@ -113,6 +114,8 @@ def with_model(state: State, adapter: Adapter, agreed: Setting, method: Method) 
     """
     if problem := _mismatch(adapter, agreed, method):
         raise ConfigError(f"start_from: the model of run {adapter.facts.run} {problem}")
+    if adapter.facts.inner_blocks and not (method.traits.inner_blocks and agreed.experiment.model.inner_blocks):
+        adapter = of_group(adapter, VISITORS)
     earlier, moments = by_group(adapter), tuple(filter(None, method.traits.means))
     models = {}
     for group, initial in state.tensors.items():
@@ -122,6 +125,8 @@ def with_model(state: State, adapter: Adapter, agreed: Setting, method: Method) 
             if not name.startswith(SOLVER)
         }
         found |= {name: tensor for name, tensor in initial.items() if name.startswith(SOLVER)}
+        if method.traits.inner_blocks and not adapter.facts.inner_blocks:  # these add nothing to the model yet
+            found |= {name: tensor for name, tensor in initial.items() if needs_statistics(name)}
         if problem := _other_form(initial, found, moments):
             names = f"method {adapter.facts.method.name}) does not fit method {agreed.experiment.method.name}"
             raise ConfigError(f"start_from: the model of run {adapter.facts.run} ({names}: {problem}")

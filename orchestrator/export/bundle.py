@@ -2,6 +2,7 @@
 
 import contextlib
 import json
+import shutil
 from collections.abc import Collection
 from pathlib import Path
 
@@ -9,7 +10,7 @@ from pydantic import ValidationError
 
 from quorate.infra import settings
 from quorate.infra.runtime import connect_blobs
-from quorate.orchestrator.export import decoding_copy, model_card
+from quorate.orchestrator.export import _self_check, decoding_copy, model_card
 from quorate.orchestrator.export.client_model import chosen, has_personal_models, personal_adapters
 from quorate.orchestrator.storage import run_folder
 from quorate.orchestrator.storage.journal import read_journal
@@ -20,10 +21,11 @@ from quorate.schemas.adapter import AdapterFacts
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Fit
+from quorate.schemas.messages import VISITORS
 from quorate.workers.inference import adapter_file, onnx_model
 from quorate.workers.inference.adapter_file import Adapter, with_weights
 from quorate.workers.inference.classifier import Classifier, attached, classifier
-from quorate.workers.models import _export
+from quorate.workers.models import _block_statistics, _export
 from quorate.workers.models._fit import RESIZE_MODES, fit_of
 from quorate.workers.standard_settings import standard_settings
 from quorate.workers.tensors import size
@@ -38,6 +40,7 @@ import open_clip, torch
 here = pathlib.Path(__file__).resolve().parent
 sys.path.insert(0, str(here))
 from decoding import decode, find_images
+from encoder import encode
 
 config = json.loads((here / "config.json").read_text(encoding="utf-8"))
 classes, thresholds = config["classes"], config.get("thresholds")
@@ -73,7 +76,7 @@ if unreadable:
     sys.exit(1)
 '''
 """The program in an export. It needs open_clip and torch and works for any method. `decoding` is a copy of the modules
-that read images in training."""
+that read images in training, and `encoder` of the one that encodes them."""
 
 TEXTS = """
 while "--text" in sys.argv[:-1]:
@@ -97,7 +100,7 @@ for layer in clip.visual.modules():  # open_clip ignores the config's activation
         layer.approximate = 'tanh'"""
 
 INPUT = {
-    True: ("raw features", "clip.eval().encode_image(image)"),
+    True: ("raw features", "encode(clip.eval(), image, config['inner_block_numbers'])"),
     False: ("images", "image"),
 }
 """The input of `adapter.pt2` and how load.py makes it from an image, by whether the method learns from features."""
@@ -130,9 +133,10 @@ def export(
         if tag is None:
             _export.write(model.features.backbone, part / "backbone")
         _write(part, adapter, model, load_arguments(tag, fit=fit))
-        for name, own in clients.items():
-            arguments = load_arguments(tag, "../../", fit)
-            _write(part / "clients" / name, own, attached(own, model.features, plugins), arguments)
+        _self_check.check(part, model)
+        for path, other in _other_models(adapter, clients).items():
+            arguments = load_arguments(tag, "../" * len(path.parts), fit)
+            _write(part / path, other, attached(other, model.features, plugins), arguments)
         card = model_card.CardData(
             _shown(adapter.facts), report, tuple(events), tag, size(adapter.tensors), is_personal, tuple(clients),
             model.module.cached, onnx_model.write(model, part / "model.onnx") if onnx else None,
@@ -140,6 +144,14 @@ def export(
         )  # fmt: skip
         (part / "README.md").write_text(model_card.write(card), encoding="utf-8")
     return card.personal_note
+
+
+def _other_models(adapter: Adapter, clients: dict[str, Adapter]) -> dict[Path, Adapter]:
+    """The personal models, and the one for visitors, by their folders in the export."""
+    models = {Path("clients", name): own for name, own in clients.items()}
+    if adapter.facts.inner_blocks and adapter.facts.client is None:
+        models[Path(VISITORS)] = adapter_file.of_group(adapter, VISITORS)
+    return models
 
 
 def _refuse_other_backbones(adapter: Adapter, clients: dict[str, Adapter]) -> None:
@@ -162,13 +174,15 @@ def _write(folder: Path, adapter: Adapter, model: Classifier, arguments: str) ->
     """Write one model: as a program, as tensors, and with load.py."""
     facts = _shown(adapter.facts)
     config = facts.model_dump(mode="json")
-    config |= {"feature_size": model.features.backbone.dim, "logit_scale": model.features.scale()}
+    config |= {"feature_size": model._image_features.backbone.dim, "logit_scale": model.features.scale()}
+    config["inner_block_numbers"] = model._blocks
     config["preprocess"] = _export.preprocessing(model.features.backbone)
     folder.mkdir(parents=True, exist_ok=True)
     (folder / "adapter.pt2").write_bytes(model.program())
     (folder / run_folder.ADAPTER).write_bytes(adapter_file.serialise(facts, adapter.tensors))
     (folder / "config.json").write_text(json.dumps(config, indent=2, ensure_ascii=False) + "\n", encoding="utf-8")
     (folder / "load.py").write_text(_program(model, arguments), encoding="utf-8")
+    shutil.copyfile(_block_statistics.__file__, folder / "encoder.py")
     decoding_copy.write(folder)
 
 

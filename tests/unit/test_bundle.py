@@ -167,6 +167,7 @@ def test_it_holds_what_is_listed_and_no_path_of_this_machine(folder: Path, mini:
         "adapter.pt2",
         "adapter.safetensors",
         "config.json",
+        "encoder.py",
         "load.py",
         *(f"decoding/{name}.py" for name in parts),
         *backbone,

@@ -24,7 +24,7 @@ from quorate.workers.data.owners import owners_of
 from quorate.workers.data.path_list import PathList
 from quorate.workers.execution import worker
 from quorate.workers.method import Examples
-from quorate.workers.methods import logistic
+from quorate.workers.methods import _admm, logistic
 from quorate.workers.own_model import fit_alone
 from tests.support import toys
 from tests.support.embedded import run
@@ -110,7 +110,7 @@ def test_logistic_makes_no_copy_of_all_features_and_sends_the_same(monkeypatch):
     method = logistic.Logistic(logistic.Logistic.Params())
     client = toys.client(setting, "c", method.init(setting).tensors[ALL], train=drawn(1000), val=drawn(250))
     whole = method.train(client)
-    monkeypatch.setattr(logistic, "CHUNK", 99)
+    monkeypatch.setattr(_admm, "CHUNK", 99)
     with Copies(client.train.x.numel(), client.train.x) as copies:
         chunked = method.train(client)
     assert copies.most == 0

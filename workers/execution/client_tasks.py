@@ -31,6 +31,7 @@ from quorate.workers.execution.failures import failure_code, is_timeout, public_
 from quorate.workers.execution.private_state import PrivateStore
 from quorate.workers.execution.resources import Resources, concatenate, select
 from quorate.workers.method import Client, Examples, Method, Update
+from quorate.workers.methods._visitors import OnEmbedding, visitors_model
 from quorate.workers.own_model import OutOfTime
 from quorate.workers.personal_model import folder_name
 from quorate.workers.pipeline import (
@@ -247,6 +248,8 @@ class ClientTask:
         private, metrics = self._read_private(slot)
         own = on_device(of_method(private), self.device)
         model = self._personal(own) if own else self._shared_model
+        if self.setting.statistics and slot.client in self._owners.held_out:
+            model = visitors_model(self.method, self.setting, self.task.group, self.incoming)
         queries = getattr(model, "queries", None)  # of a black box
         test, val = (self._score(model, examples, part) for part in (owner.parts.test, owner.parts.val))
         if queries is not None:
@@ -256,7 +259,8 @@ class ClientTask:
         if self._measures_zero_shot:
             features, more = self.resources.examples(self.setting, owner)
             encodes += more
-            before = self._score(Cosine(self.setting.texts, self.setting.scale), features, owner.parts.test)
+            zero_shot = OnEmbedding(Cosine(self.setting.texts, self.setting.scale), self.setting.dim)
+            before = self._score(zero_shot, features, owner.parts.test)
         found = Evaluation(owner, examples.y[torch.from_numpy(owner.parts.train)], val, test, before)
         counted = self.setting.experiment.evaluate.per_class
         result = ClientResult(

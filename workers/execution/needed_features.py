@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.messages import ALL, Task
+from quorate.workers.data._statistics import image_features
 from quorate.workers.data.features import Features
 from quorate.workers.data.owners import Owner, Owners
 from quorate.workers.data.path_list import PathList
@@ -58,12 +59,13 @@ def _of_owners(owners: Owners, setting: Setting, method: Method, resources: Reso
         variant = method.variant(method.adapter_of(name) or ALL, name if name in owners.clients else "")
         by_variant.setdefault(variant if method.traits.mixed else method, []).append(owner)
     for variant, own in by_variant.items():
-        features = _features(setting, variant.other_backbone, resources)
-        yield Need(features, tuple(own))
+        yield Need(_features(setting, variant.other_backbone, resources), tuple(own))
         if owners.objective == "captions":
-            yield Need(features, tuple(own), of_captions=True)
+            backbone = setting.with_backbone(variant.other_backbone).experiment.model.backbone
+            yield Need(resources.features(backbone), tuple(own), of_captions=True)
 
 
 def _features(setting: Setting, backbone: Choice | None, resources: Resources) -> Features:
-    """Those of another backbone, or of the run's. Also encodes the class texts with it."""
-    return resources.features(setting.with_backbone(backbone).experiment.model.backbone)
+    """Those of images with another backbone, or with the run's. Also encodes the class texts with it."""
+    model = setting.with_backbone(backbone).experiment.model
+    return image_features(resources.features(model.backbone), with_statistics=model.inner_blocks)

@@ -5,6 +5,7 @@ the data are the site's own, whatever an experiment names.
 """
 
 from collections.abc import Callable, Sequence
+from dataclasses import replace
 from pathlib import Path
 from typing import TypeVar, cast
 from weakref import WeakKeyDictionary
@@ -23,7 +24,8 @@ from quorate.schemas.names import reading
 from quorate.schemas.splits import SplitChanges, SplitRecord
 from quorate.schemas.validation_errors import error_text
 from quorate.workers.data import lazy_images
-from quorate.workers.data.features import Features
+from quorate.workers.data._statistics import UnitParts, image_features
+from quorate.workers.data.features import Encoded, Features
 from quorate.workers.data.image_contents import ImageTracker
 from quorate.workers.data.image_list_cache import FileId
 from quorate.workers.data.images import Images, Indices
@@ -85,7 +87,11 @@ class Resources:
 
         def read() -> Setting:
             agreed = self.read_setting(ref)
-            return agree(agreed, self.features(agreed.experiment.model.backbone), self.features)
+            found = agree(agreed, self.features(agreed.experiment.model.backbone), self.features)
+            if not found.statistics:
+                return found
+            method = load("quorate.workers.methods", agreed.experiment.method, allowed=self.allowed)
+            return found if method.traits.inner_blocks else replace(found, statistics=())
 
         return _cached(self._settings, ref.blob.sha256, read)
 
@@ -176,17 +182,17 @@ class Resources:
 
         Returns how many were encoded. Leaves everything to `examples` if an image cannot be read.
         """
-        missing = [owner for owner in owners if setting.fingerprint not in self._encoded.get(owner, {})]
+        missing = [owner for owner in owners if _kind(setting) not in self._encoded.get(owner, {})]
         if len(missing) < 2:
             return 0
         paths = PathList(*(owner.images.paths for owner in missing))
         try:
-            new = self.features(setting.experiment.model.backbone).images(paths)
+            new = self._encode(setting, paths)
         except DataError:
             return 0
         parts = torch.split(new.features, [len(owner.images) for owner in missing])
         for owner, features in zip(missing, parts, strict=True):
-            self._encoded.setdefault(owner, {})[setting.fingerprint] = features
+            self._encoded.setdefault(owner, {})[_kind(setting)] = features
         return new.encodes
 
     def examples(self, setting: Setting, owner: Owner) -> tuple[Examples, int]:
@@ -237,11 +243,19 @@ class Resources:
 
     def _features_of(self, setting: Setting, owner: Owner) -> tuple[torch.Tensor, int]:
         encoded = self._encoded.setdefault(owner, {})
-        if setting.fingerprint in encoded:
-            return encoded[setting.fingerprint], 0
-        new = self.features(setting.experiment.model.backbone).images(owner.images.paths)
-        encoded[setting.fingerprint] = new.features
+        if _kind(setting) in encoded:
+            return encoded[_kind(setting)], 0
+        new = self._encode(setting, owner.images.paths)
+        encoded[_kind(setting)] = new.features
         return new.features, new.encodes
+
+    def _encode(self, setting: Setting, paths: Sequence[Path]) -> Encoded:
+        """The features in the form that the run's method takes. All methods share one cache."""
+        model = setting.experiment.model
+        new = image_features(self.features(model.backbone), with_statistics=model.inner_blocks).images(paths)
+        if setting.statistics:
+            return replace(new, features=UnitParts((setting.dim, *setting.statistics)).in_place(new.features))
+        return replace(new, features=new.features[:, : setting.dim].contiguous())
 
 
 def select(examples: Examples, indices: Indices) -> Examples:
@@ -256,6 +270,11 @@ def concatenate(parts: Sequence[Examples]) -> Examples:
         return parts[0]
     with one_thread():
         return Examples(lazy_images.concatenate([p.x for p in parts]), torch.cat([p.y for p in parts]))
+
+
+def _kind(setting: Setting) -> str:
+    """The same for all settings whose examples have the same features."""
+    return f"{setting.fingerprint} with statistics" if setting.statistics else setting.fingerprint
 
 
 def _modified(folder: Path) -> int:

@@ -17,6 +17,7 @@ from quorate.schemas.base import Choice
 from quorate.schemas.errors import CodecError, ConfigError
 from quorate.schemas.messages import ALL, VISITORS
 from quorate.schemas.validation_errors import error_text
+from quorate.workers.methods._visitors import on_embedding
 from quorate.workers.tensors import Tensors, fingerprint, is_finite, metadata, pack, unpack
 
 LARGEST = 4 * 2**30
@@ -60,8 +61,14 @@ def _facts(fields: Mapping[str, str], path: Path) -> AdapterFacts:
 def of_group(adapter: Adapter, group: str | None) -> Adapter:
     """The model of one group. group None: the only model, or the one for visitors.
 
+    A model that takes statistics of inner blocks has one for visitors too, on the embedding.
     Raises ConfigError if there is no such group, or if there are several and none is for visitors.
     """
+    if group == VISITORS and adapter.facts.inner_blocks and adapter.facts.client is None:
+        tensors = on_embedding(adapter.tensors)
+        return Adapter(
+            adapter.facts.model_copy(update={"inner_blocks": False, "sha256": fingerprint(tensors)}), tensors
+        )
     models = by_group(adapter)
     groups = [] if set(models) == {ALL} else sorted(models)
     wanted = group or (VISITORS if VISITORS in groups else None)

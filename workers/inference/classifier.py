@@ -19,11 +19,13 @@ from quorate.schemas.experiment import Experiment, Model
 from quorate.schemas.messages import ALL
 from quorate.schemas.objective import THRESHOLD, Objective
 from quorate.schemas.validation_errors import error_text, shorten
+from quorate.workers.data._statistics import UnitParts, image_features
 from quorate.workers.data.features import Features
 from quorate.workers.data.lazy_images import LazyImages, in_batches
 from quorate.workers.device import CPU, within_memory
 from quorate.workers.inference.adapter_file import Adapter
 from quorate.workers.method import Method
+from quorate.workers.models._inner_blocks import inner_blocks
 from quorate.workers.objectives import log_odds
 from quorate.workers.personal_model import PersonalModel, fits
 from quorate.workers.plugins import load
@@ -105,6 +107,15 @@ class Classifier:
         thresholds = self.facts.thresholds or [THRESHOLD] * len(probabilities)
         return [name for name, p, least in zip(self.facts.classes, probabilities, thresholds, strict=True) if p > least]
 
+    @property
+    def _image_features(self) -> Features:
+        return image_features(self.features, with_statistics=self.facts.inner_blocks)
+
+    @property
+    def _blocks(self) -> tuple[int, ...]:
+        """The inner blocks whose statistics the module takes."""
+        return inner_blocks(self.features.backbone).numbers if self.facts.inner_blocks else ()
+
     def classify(self, paths: Sequence[Path]) -> Iterator[torch.Tensor | Unreadable]:
         """For each image file, in order, its probabilities float32 (K,), or why it cannot be read."""
         for start in range(0, len(paths), TOGETHER):
@@ -121,7 +132,7 @@ class Classifier:
         The graph holds everything, also the class texts, so it runs without Quorate. Raises ConfigError if torch cannot
         export the method's model.
         """
-        backbone, sizes = self.features.backbone, ({0: torch.export.Dim("images")},)
+        backbone, sizes = self._image_features.backbone, ({0: torch.export.Dim("images")},)
         one = torch.zeros(backbone.dim) if self.module.cached else backbone.preprocess(Image.new("RGB", (64, 64)))
         try:
             program = torch.export.export(self.module.cpu(), (torch.stack([one, one]),), dynamic_shapes=sizes)
@@ -154,7 +165,7 @@ class Classifier:
     def _inputs(self, paths: Sequence[Path]) -> torch.Tensor:
         """The module's input for these files. Raises DataError."""
         if self.module.cached:
-            return self.features.images(paths).features
+            return self._image_features.images(paths).features
         return LazyImages(tuple(paths), self.features.backbone)[torch.arange(len(paths))]
 
 
@@ -180,9 +191,12 @@ def attached(adapter: Adapter, features: Features, allowed: Collection[str] | No
     method: Method = _loaded("quorate.workers.methods", facts.method, allowed)
     if method.traits.mixed:
         method = method.variant(facts.group or ALL, facts.client or "")
+    if facts.inner_blocks and not (method.traits.inner_blocks and setting.statistics):
+        raise ConfigError("the adapter takes statistics of inner blocks, but its method or its backbone has none")
     shared = {name: t for name, t in adapter.tensors.items() if not name.startswith((PRIVATE, PERSONAL))}
     private, personal = below(PRIVATE, adapter.tensors), below(PERSONAL, adapter.tensors)
-    if personal and not fits(personal, len(setting.texts), setting.dim if method.traits.cached else None):
+    widths = (setting.dim, *setting.statistics)
+    if personal and not fits(personal, len(setting.texts), sum(widths) if method.traits.cached else None):
         raise ConfigError("the tensors of the personal model do not fit the classes and the backbone of the adapter")
     if contradiction := _contradiction(adapter, method, setting, shared, private):
         raise ConfigError(f"the adapter does not belong to method {facts.method.name}: {contradiction}")
@@ -194,6 +208,8 @@ def attached(adapter: Adapter, features: Features, allowed: Collection[str] | No
         raise ConfigError(f"the tensors of the adapter do not fit method {facts.method.name}: {reason}") from e
     if personal:
         settled = PersonalModel(settled, personal)
+    if setting.statistics:
+        settled = nn.Sequential(UnitParts(widths), settled)
     probabilities = Probabilities(settled, cached=method.traits.cached, objective=facts.objective)
     return Classifier(facts, features, probabilities.eval().requires_grad_(False))
 
@@ -232,7 +248,13 @@ def _loaded(package: str, choice: Choice, allowed: Collection[str] | None) -> An
 def _setting(facts: AdapterFacts) -> experiment.Setting:
     """The setting of the run, as far as the adapter's facts determine it."""
     try:
-        model = Model(fit=facts.fit, backbone=facts.backbone, prompts=facts.prompts, classes=facts.classes or None)
+        model = Model(
+            fit=facts.fit,
+            backbone=facts.backbone,
+            inner_blocks=facts.inner_blocks,
+            prompts=facts.prompts,
+            classes=facts.classes or None,
+        )
         original = Experiment(
             name=facts.run,
             seed=facts.seed,

@@ -38,7 +38,9 @@ def write(classifier: Classifier, path: Path) -> float:
     Raises ConfigError if it cannot be exported or computes something else; OSError.
     """
     backbone, adapter = classifier.features.backbone, classifier.module.cpu()
-    model = (nn.Sequential(_export.ImageEncoder(backbone), adapter) if adapter.cached else adapter).eval()
+    model = (
+        nn.Sequential(_export.ImageEncoder(backbone, classifier._blocks), adapter) if adapter.cached else adapter
+    ).eval()
     drawn = (generator.image(0, style, thing, 0) for style, thing in zip(PAINTERS, THINGS, strict=False))
     images = torch.stack([backbone.preprocess(Image.fromarray(pixels)) for pixels in drawn])
     try:

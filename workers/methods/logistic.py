@@ -1,15 +1,13 @@
-"""Logistic regression over the images of all clients, by ADMM on sums.
-
-Each image has a row z = (f / |f|, 1) and target logits t. The server fits the head to the targets by ridge regression,
-for which the sums Z^T Z and Z^T T suffice. A client then moves the targets of its images by a proximal step of the
-cross-entropy. This is ADMM in its Douglas-Rachford form, and its fixed point is the penalised logistic regression.
+"""Logistic regression over the images of all clients, by ADMM on sums (see `_admm`).
 
 Steps belong to images, so it does not matter who owns which. The targets of a client that is away stay as they are.
+
+With `model.inner_blocks` a second solver works on the embedding and the statistics together. The head on the embedding
+is trained all the same: it serves sites that took no part, and the owners too if it validates better.
 """
 
-from collections.abc import Iterator, Mapping
-from dataclasses import dataclass, replace
-from functools import reduce
+from collections.abc import Mapping
+from dataclasses import replace
 from itertools import product
 from typing import Annotated, Literal
 
@@ -22,61 +20,41 @@ from torch.nn import functional
 from quorate.schemas.base import Frozen
 from quorate.schemas.messages import ALL
 from quorate.workers.adapters.linear import LinearHead
-from quorate.workers.method import Client, Examples, Method, State, Traits, Update, added
+from quorate.workers.method import INNER, SOLVER, Client, Examples, Method, State, Traits, Update, added
+from quorate.workers.methods import _admm
+from quorate.workers.methods._admm import (  # noqa: F401  earlier releases had them all here
+    BIAS_PENALTY,
+    CHUNK,
+    MIN_VARIANCE,
+    NEWTON_STEPS,
+    PRODUCTS,
+    RELAXATION,
+    ROUNDING,
+    SCORES,
+    TARGETS,
+    Penalty,
+    proximal_logits,
+)
 from quorate.workers.methods._moments import symmetric
 from quorate.workers.setting import Setting
 from quorate.workers.tensors import Tensors
 from quorate.workers.training import accuracy
 
-GRAM, COUNTS, PRODUCTS, SCORES = "gram", "counts", "products", "scores"
-"""The sums: the upper triangle of Z^T Z and the images per class; for each candidate Z^T T and its Brier score."""
+GRAM, COUNTS = "gram", "counts"
+"""The sums that are sent once: the upper triangle of the embedding's Z^T Z, and the images per class."""
+_INNER_GRAM = INNER + GRAM
+"""Also sent once: such a triangle for each vector of statistics."""
 START = "start"
-"""The server tensor with the head of version 0, which is the prior."""
-TARGETS, MARKS = "targets", "marks"
-"""Private tensors, beside SCORES: for each image its targets (N, C, K), and a few numbers to recognise it by."""
-
-RELAXATION = 1.6
-"""The length of a step. ADMM converges for any below 2."""
-
-BIAS_PENALTY = 0.1
-"""On the logits of the average image. It keeps a class without training images possible."""
-
-NEWTON_STEPS = 8
-"""Enough for 1,000 classes."""
+"""The server tensor of each part with its head of version 0, which is the prior."""
+MARKS = "marks"
+"""A private tensor, beside TARGETS and SCORES: for each image a few numbers to recognise it by."""
 
 MARK_LENGTH, MARK_TOLERANCE = 32, 0.02
 """Machines round features differently, so an image is recognised by the direction of its feature's first numbers."""
 
-CHUNK = 4096
-"""Images that a client works on at a time, which bounds its working copies."""
-
 MAX_SUM = 1e12
-MIN_VARIANCE = 1e-4
-ROUNDING = 1.2e-7
-"""How far float32 can move an eigenvalue of Z^T Z, per image. With a smaller penalty the steps could diverge."""
 
 log = structlog.get_logger()
-
-
-@dataclass(frozen=True)
-class Penalty:
-    """plain: on the squared weights, times the features' total variance. whitened: on the variance of the logits."""
-
-    plain: float = 3e-5
-    whitened: float = 0.0
-
-    @property
-    def rho(self) -> float:
-        """ADMM's weight, which only affects its speed. With these values 20 rounds suffice."""
-        return 0.04 if self.whitened else float(0.1 * self.plain**0.3)
-
-    def matrix(self, gram: torch.Tensor) -> torch.Tensor:
-        """The P of the penalty w P w, (D + 1, D + 1), which leaves the bias free."""
-        images = gram[-1, -1]
-        mean = gram[-1, :-1] / images
-        covariance = gram[:-1, :-1] / images - torch.outer(mean, mean)
-        ridge = self.plain * covariance.trace().clamp(min=MIN_VARIANCE) + self.rho * ROUNDING * images
-        return functional.pad(self.whitened * covariance + torch.diag(ridge.expand(len(mean))), (0, 1, 0, 1))
 
 
 class HeadWithCandidates(LinearHead):
@@ -95,6 +73,29 @@ class HeadWithCandidates(LinearHead):
         self.solver.register_buffer("logit_scale", torch.tensor([scale]))
 
 
+class _HeadWithStatistics(HeadWithCandidates):
+    """The head on the embedding, plus under `inner_blocks` what the owners' model adds to it with the whole feature.
+
+    solver.inner_blocks: the candidates of each part, and as `chosen` the penalty and the prior of the owners' model, or
+    zeros if the head on the embedding validates better.
+    """
+
+    def __init__(self, texts: torch.Tensor, scale: float, count: int, inner: _admm.Solver) -> None:
+        super().__init__(texts, scale, count)
+        self.inner_blocks = nn.Module()
+        self.inner_blocks.register_buffer("weight", torch.zeros(len(texts), sum(inner.widths)))
+        self.inner_blocks.register_buffer("bias", torch.zeros(len(texts)))
+        self.solver.inner_blocks = nn.ModuleList(nn.Module() for _ in inner.widths)
+        self.solver.inner_blocks.register_buffer("chosen", torch.zeros(2))
+        for part, shape in zip(self.solver.inner_blocks, inner.shapes(len(texts)), strict=True):
+            part.register_buffer(_admm.CANDIDATES, torch.zeros(shape))
+
+    def forward(self, x: torch.Tensor) -> torch.Tensor:
+        """The embedding and the statistics, each of length 1 -> logits (B, K)."""
+        more = functional.linear(x, self.inner_blocks.get_buffer("weight"), self.inner_blocks.get_buffer("bias"))
+        return super().forward(x[:, : self.weight.shape[1]]) + self.scale * more
+
+
 class Logistic(Method):
     """Logistic regression as if all images were in one place, tuned within the run. The recommended method.
 
@@ -105,7 +106,8 @@ class Logistic(Method):
     when = (
         "Start here if each image has one class. It needs no tuning and about 20 rounds, whatever the owners or class "
         "names (docs/photos.md). It trains on the images that an owner had at its first update, so start a new run for "
-        "new images. Try `quorate run experiments/logistic.yaml`."
+        "new images. With `model.inner_blocks` it trains one model for the owners and one for visitors "
+        "(docs/backbones.md). Try `quorate run experiments/logistic.yaml`."
     )
     costs = (
         "Clients: one pass over their features per update; they keep one number for each image, class and candidate. "
@@ -126,7 +128,10 @@ class Logistic(Method):
         "clients may be late or absent",
         "the penalty pulls the head towards a multiple of zero-shot, and validation chooses both",
     )
-    traits = Traits(lossy=False, discounted=False, aggregates=False, incremental=True, once=(GRAM, COUNTS))
+    traits = Traits(
+        lossy=False, discounted=False, aggregates=False, incremental=True, once=(GRAM, COUNTS, _INNER_GRAM),
+        inner_blocks=True,
+    )  # fmt: skip
     per_unit = "clipped_logistic"
 
     class Params(Frozen):
@@ -134,6 +139,8 @@ class Logistic(Method):
 
         penalties: L2 penalties on the summed cross-entropy, as multiples of the features' total variance.
         whitened_penalties: L2 penalties on whitened features, which win if classes differ where features vary little.
+        inner_penalties: as `penalties`, for the candidates that also use the statistics of `model.inner_blocks`.
+        These all have the first prior.
         priors: weights of zero-shot, or of the model of `start_from`, in the head that the penalty pulls towards.
         class_weight: `balanced` gives each class the same total weight in training and validation. The adapter then
         shows the shares of the classes.
@@ -143,6 +150,9 @@ class Logistic(Method):
             default=(0.03, 0.3, 0.003, 0.0003), min_length=1, max_length=16
         )
         whitened_penalties: tuple[Annotated[float, Field(gt=0, le=1e6)], ...] = Field(default=(10.0,), max_length=8)
+        inner_penalties: tuple[Annotated[float, Field(ge=1e-6, le=1e6)], ...] = Field(
+            default=(0.003, 0.03, 0.3, 0.0003), min_length=1, max_length=8
+        )
         priors: tuple[Annotated[float, Field(ge=0, le=10)], ...] = Field(
             default=(0.5, 1.0, 0.0), min_length=1, max_length=8
         )
@@ -157,35 +167,39 @@ class Logistic(Method):
 
     def build(self, setting: Setting, group: str, generator: torch.Generator) -> nn.Module:
         """The head, which starts as zero-shot."""
-        return HeadWithCandidates(setting.texts, setting.scale, len(self.grid))
+        if not setting.statistics:
+            return HeadWithCandidates(setting.texts, setting.scale, len(self.grid))
+        _, inner = self._solvers((setting.dim, *setting.statistics))
+        return _HeadWithStatistics(setting.texts, setting.scale, len(self.grid), inner)
 
     def form(self, model: Tensors) -> Tensors:
-        """The four sums."""
-        classes, count, length = model["solver.candidates"].shape
-        triangle = length * (length + 1) // 2
-        shapes = {GRAM: (triangle,), COUNTS: (classes,), PRODUCTS: (classes, count, length), SCORES: (count,)}
+        """The sums."""
+        classes, widths = len(model["weight"]), _widths(model)
+        first, *others = ((width + 1) * (width + 2) // 2 for width in widths)
+        shapes: dict[str, tuple[int, ...]] = {GRAM: (first,), COUNTS: (classes,)}
+        if others:
+            shapes[_INNER_GRAM] = (len(others), others[0])
+        for solver in self._solvers(widths):
+            shapes |= dict(zip(solver.names(PRODUCTS), solver.shapes(classes), strict=True))
+            shapes[solver.scores] = (len(solver.grid),)
         return {name: torch.empty(shape, device="meta") for name, shape in shapes.items()}
 
     def train(self, client: Client) -> Update:
         """Move the targets one step, score the candidates, and send how the client's sums have changed."""
-        heads, weights = self._candidates(client), client.incoming["solver.class_weights"]
-        kept = client.private or _empty_state(client.train, heads)
+        model, weights = client.incoming, client.incoming["solver.class_weights"]
         places, examples = _recognised(client.private.get(MARKS), client.train)
-        targets, change = kept[TARGETS].clone(), torch.zeros_like(heads, dtype=torch.float64)
-        for (rows, y), some in zip(_chunks(examples), torch.split(places, CHUNK), strict=True):
-            before, logits = kept[TARGETS][some], _logits(rows, heads)
-            after = self._step(before if client.private else logits, logits, y, weights)
-            change += torch.einsum("nck,nd->kcd", after.double() - before.double(), rows.double())
-            targets.index_copy_(0, some, after)
-        scores = _brier_scores(client.val, heads, weights) if client.base else kept[SCORES]
-        sent = {PRODUCTS: change.float().contiguous(), SCORES: scores - kept[SCORES]}
-        validation = accuracy(self.restore(client.setting, client.group, client.incoming), client.val)
-        return Update(
-            tensors=sent if client.private else sent | _moments(examples, len(weights)),
-            weight=float(len(client.train)),
-            metrics={"validation": validation} if len(client.val) else {},
-            private=kept | {TARGETS: targets, SCORES: scores},
-        )
+        sent = {} if client.private else _moments(examples, len(weights), _widths(model))
+        private = dict(client.private) or {MARKS: _marks(examples)}
+        for solver in self._solvers(_widths(model)):
+            heads = _candidates(solver, model) if client.base else solver.first_heads(_start(solver, model))
+            products, targets = solver.advance(heads, examples, places, weights, client.private)
+            before = private.get(solver.scores, weights.new_zeros(len(solver.grid)))
+            scores = solver.brier_scores(heads, client.val, weights) if client.base else before
+            sent |= products | {solver.scores: scores - before}
+            private |= targets | {solver.scores: scores}
+        validation = accuracy(self.restore(client.setting, client.group, model), client.val)
+        metrics = {"validation": validation} if len(client.val) else {}
+        return Update(tensors=sent, weight=float(len(client.train)), metrics=metrics, private=private)
 
     def implausible(self, update: Tensors, model: Tensors) -> str:
         """No moment exceeds the number of images, which is the last element of Z^T Z."""
@@ -194,96 +208,91 @@ class Logistic(Method):
         if GRAM not in update:
             return ""
         images, counts = float(update[GRAM][-1]), update[COUNTS].double()
-        if images < 1 or update[GRAM].abs().max() > 1.001 * images or counts.min() < 0 or counts.sum() > 1.001 * images:
+        largest = max(float(update[name].abs().max()) for name in (GRAM, _INNER_GRAM) if name in update)
+        if images < 1 or largest > 1.001 * images or counts.min() < 0 or counts.sum() > 1.001 * images:
             return f"these moments are impossible for {images:g} images"
         return ""
 
     def merge(self, state: State, folded: Mapping[str, Tensors], server_lr: float) -> State:
         """Add the changes to the sums, fit each candidate to its targets, and choose the best."""
-        model = state.tensors[ALL]
-        sums = added(state.server or {START: _head(model).double()}, folded[ALL])
-        candidates, best = self._fit(sums).float(), int(sums[SCORES].argmin())
-        head = candidates[:, best] / model["solver.logit_scale"]
-        penalty, prior = self.grid[best]
-        fitted = {
-            "weight": head[:, :-1].contiguous(),
-            "bias": head[:, -1].contiguous(),
-            "solver.candidates": candidates,
-            "solver.chosen": torch.tensor([penalty.plain, penalty.whitened, prior]),
-            "solver.class_weights": _balanced(sums[COUNTS]) if self.params.class_weight else torch.ones(len(head)),
-        }
-        return replace(state, tensors={ALL: model | fitted}, server=sums)
+        model, widths = dict(state.tensors[ALL]), _widths(state.tensors[ALL])
+        solvers = self._solvers(widths)
+        sums = added(state.server or _priors(solvers, model), folded[ALL])
+        triangles = (sums[GRAM], *sums.get(_INNER_GRAM, ()))
+        grams = [symmetric(triangle, width + 1) for triangle, width in zip(triangles, widths, strict=True)]
+        for solver in solvers:
+            candidates = solver.fit(grams, sums, [sums[name] for name in solver.names(START)])
+            model |= {SOLVER + name: t for name, t in zip(solver.names(_admm.CANDIDATES), candidates, strict=True)}
+        model |= _best_on_embedding(solvers[0], model, sums)
+        if solvers[1:]:
+            model |= _best_with_statistics(solvers[1], model, sums)
+        weights = _balanced(sums[COUNTS]) if self.params.class_weight else torch.ones(len(sums[COUNTS]))
+        return replace(state, tensors={ALL: model | {"solver.class_weights": weights}}, server=sums)
 
-    def _candidates(self, client: Client) -> torch.Tensor:
-        """The incoming heads (K, C, D + 1). At version 0 each is its prior."""
-        if client.base:
-            return client.incoming["solver.candidates"]
-        return torch.stack([prior * _head(client.incoming) for _, prior in self.grid], dim=1)
-
-    def _step(
-        self, targets: torch.Tensor, logits: torch.Tensor, y: torch.Tensor, weights: torch.Tensor
-    ) -> torch.Tensor:
-        """The next targets (N, C, K). logits: what the server has made of the present ones."""
-        sizes = weights[y, None, None] / logits.new_tensor([[penalty.rho] for penalty, _ in self.grid])
-        labels = functional.one_hot(y, len(weights))[:, None]
-        return targets + RELAXATION * (proximal_logits(2 * logits - targets, labels, sizes) - logits)
-
-    def _fit(self, sums: Tensors) -> torch.Tensor:
-        """Each candidate's W (K, C, D + 1) with the least rho |Z W - T|^2 + penalty(W - prior W0)."""
-        start, priors = sums[START], torch.tensor(self.params.priors, dtype=torch.float64)
-        gram = symmetric(sums[GRAM], start.shape[1])
-        mean = gram[-1] / gram[-1, -1]
-        heads = []
-        for penalty, products in zip(self.penalties, torch.split(sums[PRODUCTS], len(priors), 1), strict=True):
-            pull = penalty.matrix(gram)
-            matrix = penalty.rho * gram + pull + BIAS_PENALTY * torch.outer(mean, mean)
-            wanted = penalty.rho * products + priors[:, None] * (start @ pull)[:, None]
-            heads.append(torch.linalg.solve_ex(matrix, wanted.flatten(0, 1).T).result.T.reshape(wanted.shape))
-        return torch.cat(heads, dim=1)
+    def _solvers(self, widths: tuple[int, ...]) -> list[_admm.Solver]:
+        """The one on the embedding, and one on all parts of the feature if there are several."""
+        solvers = [_admm.Solver(tuple(self.penalties), self.params.priors, widths[:1])]
+        if widths[1:]:
+            penalties = tuple(map(Penalty, self.params.inner_penalties))
+            solvers.append(_admm.Solver(penalties, self.params.priors[:1], widths, INNER))
+        return solvers
 
 
-def proximal_logits(logits: torch.Tensor, labels: torch.Tensor, sizes: torch.Tensor) -> torch.Tensor:
-    """The s with the least size * cross_entropy(s, label) + |s - logits|^2 / 2. labels: one-hot. Classes come last.
-
-    With u = size * softmax(s), it is s = a - u for a = logits + size * label. So u + log u = a - level, at the level
-    for which u sums to the size. Newton's method finds that level, from one that is too low.
-    """
-    pulled = logits + sizes * labels
-    wanted = pulled - pulled.amax(dim=-1, keepdim=True) + sizes + sizes.log()
-    for _ in range(NEWTON_STEPS):
-        u = _wright_omega(wanted)
-        wanted = wanted - (u.sum(dim=-1, keepdim=True) - sizes) / (u / (1 + u)).sum(dim=-1, keepdim=True)
-    return pulled - _wright_omega(wanted)
+def _widths(model: Tensors) -> tuple[int, ...]:
+    """Of the embedding, and of each vector of statistics."""
+    parts = [name for name in model if name.startswith(SOLVER + INNER) and name.endswith(_admm.CANDIDATES)]
+    statistics = (model[f"{SOLVER}{INNER}{part}.{_admm.CANDIDATES}"].shape[2] - 1 for part in range(1, len(parts)))
+    return (model["weight"].shape[1], *statistics)
 
 
-def _wright_omega(x: torch.Tensor) -> torch.Tensor:
-    """The u with u + log u = x: an estimate within 2 %, and one step of Newton's method."""
-    x = x.clamp(min=-40)
-    soft = functional.softplus(x)
-    u = soft * (1 - soft.log1p() / (2 + soft))
-    return u * (1 + x - u.log()) / (1 + u)
+def _candidates(solver: _admm.Solver, model: Tensors) -> _admm.Parts:
+    return [model[SOLVER + name] for name in solver.names(_admm.CANDIDATES)]
 
 
-def _head(model: Tensors) -> torch.Tensor:
-    """The chosen head (K, D + 1) in units of the logits."""
-    return model["solver.logit_scale"] * torch.cat([model["weight"], model["bias"][:, None]], dim=1)
+def _start(solver: _admm.Solver, model: Tensors) -> _admm.Parts:
+    """A head (K, D + 1) for each part of the solver. The mean of their logits is that of the model."""
+    scale, head = model["solver.logit_scale"], torch.cat([model["weight"], model["bias"][:, None]], dim=1)
+    if not solver.prefix:
+        return [scale * head]
+    heads = [functional.pad(weight, (0, 1)) for weight in torch.split(model[INNER + "weight"], list(solver.widths), 1)]
+    heads[0] = heads[0] + head + functional.pad(model[INNER + "bias"][:, None], (solver.widths[0], 0))
+    return [len(heads) * scale * part for part in heads]
 
 
-def _chunks(examples: Examples) -> Iterator[tuple[torch.Tensor, torch.Tensor]]:
-    """The rows z and the labels of CHUNK images at a time."""
-    for x, y in zip(torch.split(examples.x, CHUNK), torch.split(examples.y, CHUNK), strict=True):
-        yield functional.pad(functional.normalize(x, dim=1), (0, 1), value=1.0), y
+def _priors(solvers: list[_admm.Solver], model: Tensors) -> Tensors:
+    """The server's tensors before the first sum."""
+    return {
+        name: head.double()
+        for solver in solvers
+        for name, head in zip(solver.names(START), _start(solver, model), strict=True)
+    }
 
 
-def _logits(rows: torch.Tensor, heads: torch.Tensor) -> torch.Tensor:
-    return torch.einsum("nd,kcd->nck", rows, heads).contiguous()
+def _best_on_embedding(solver: _admm.Solver, model: Tensors, sums: Tensors) -> Tensors:
+    best = int(sums[solver.scores].argmin())
+    head = model["solver.candidates"][:, best] / model["solver.logit_scale"]
+    penalty, prior = solver.grid[best]
+    return {
+        "weight": head[:, :-1].contiguous(),
+        "bias": head[:, -1].contiguous(),
+        "solver.chosen": torch.tensor([penalty.plain, penalty.whitened, prior]),
+    }
 
 
-def _brier_scores(examples: Examples, heads: torch.Tensor, weights: torch.Tensor) -> torch.Tensor:
-    """For each candidate, the weighted sum of the squared errors of its probabilities."""
-    logits = torch.cat([_logits(rows, heads) for rows, _ in _chunks(examples)])
-    errors = logits.softmax(dim=2) - functional.one_hot(examples.y, len(weights))[:, None]
-    return weights[examples.y] @ errors.square().sum(dim=2)
+def _best_with_statistics(solver: _admm.Solver, model: Tensors, sums: Tensors) -> Tensors:
+    """What makes the best such candidate out of the head on the embedding; zeros if that head validates better."""
+    best = int(sums[solver.scores].argmin())
+    heads = [part[:, best] / (len(solver.widths) * model["solver.logit_scale"]) for part in _candidates(solver, model)]
+    weight = torch.cat([head[:, :-1] for head in heads], dim=1)
+    weight[:, : solver.widths[0]] -= model["weight"]
+    penalty, prior = solver.grid[best]
+    tensors = {
+        INNER + "weight": weight,
+        INNER + "bias": torch.stack([head[:, -1] for head in heads]).sum(dim=0) - model["bias"],
+        f"{SOLVER}{INNER}chosen": torch.tensor([penalty.plain, prior]),
+    }
+    is_better = sums[solver.scores][best] <= sums[SCORES].min()
+    return tensors if is_better else {name: torch.zeros_like(t) for name, t in tensors.items()}
 
 
 def _balanced(counts: torch.Tensor) -> torch.Tensor:
@@ -292,18 +301,10 @@ def _balanced(counts: torch.Tensor) -> torch.Tensor:
     return (counts.sum() / (counts.count_nonzero() * counts.clamp(min=1))).float()
 
 
-def _moments(examples: Examples, classes: int) -> Tensors:
-    precise = (rows.double() for rows, _ in _chunks(examples))
-    gram = reduce(torch.add, (rows.T @ rows for rows in precise))
-    i, j = torch.triu_indices(len(gram), len(gram))
-    return {GRAM: gram[i, j].float(), COUNTS: functional.one_hot(examples.y, classes).sum(dim=0).float()}
-
-
-def _empty_state(examples: Examples, heads: torch.Tensor) -> Tensors:
-    """The private state of a client that has no share in the sums yet."""
-    classes, count, _ = heads.shape
-    targets = heads.new_zeros(len(examples), count, classes)
-    return {MARKS: _marks(examples), TARGETS: targets, SCORES: heads.new_zeros(count)}
+def _moments(examples: Examples, classes: int, widths: tuple[int, ...]) -> Tensors:
+    gram, *others = _admm.second_moments(examples, widths)
+    moments = {GRAM: gram, COUNTS: functional.one_hot(examples.y, classes).sum(dim=0).float()}
+    return moments | {_INNER_GRAM: torch.stack(others)} if others else moments
 
 
 def _marks(examples: Examples) -> torch.Tensor:

@@ -2,6 +2,7 @@
 
 import json
 import shutil
+from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -10,6 +11,7 @@ import torch
 
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import ConfigError
+from quorate.workers.models import _block_statistics
 from quorate.workers.models._build import Checkpoint, build, library
 from quorate.workers.models._clip import Clip
 from quorate.workers.models._folder import CONFIG, WEIGHTS
@@ -18,16 +20,19 @@ from quorate.workers.tensors import pack
 
 
 class ImageEncoder(torch.nn.Module):
-    """A copy of a CLIP in float32 on the CPU: preprocessed images (B, 3, H, W) -> raw features (B, D)."""
+    """A copy of a CLIP in float32 on the CPU: preprocessed images (B, 3, H, W) -> raw features (B, D).
 
-    def __init__(self, backbone: Any) -> None:
+    blocks: the inner blocks whose statistics follow the embedding.
+    """
+
+    def __init__(self, backbone: Any, blocks: Sequence[int] = ()) -> None:
         super().__init__()
+        self.blocks = blocks
         self.clip: Any = build(replace(backbone.checkpoint, precision="fp32"), torch.device("cpu"))
 
     def forward(self, images: torch.Tensor) -> torch.Tensor:
         """As the backbone's `encode_images`."""
-        features: torch.Tensor = self.clip.encode_image(images)
-        return features
+        return _block_statistics.encode(self.clip, images, self.blocks)
 
 
 def preprocessing(backbone: Any) -> dict[str, Any]:

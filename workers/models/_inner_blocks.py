@@ -26,9 +26,9 @@ class InnerBlocks:
     width: int = 0
 
     @property
-    def shape(self) -> tuple[int, int]:
-        """How many vectors of statistics follow the embedding, and their length."""
-        return 2 * len(self.numbers), self.width
+    def statistics(self) -> tuple[int, ...]:
+        """The length of each vector that follows the embedding: a mean and a deviation for each block."""
+        return (self.width, self.width) * len(self.numbers)
 
 
 def inner_blocks(backbone: Backbone) -> InnerBlocks:
@@ -59,8 +59,7 @@ class WithStatistics(Backbone):
     @property
     def dim(self) -> int:
         """The length of the embedding and all statistics."""
-        count, width = self._blocks.shape
-        return self._clip.dim + count * width
+        return self._clip.dim + sum(self._blocks.statistics)
 
     def encode_images(self, batch: torch.Tensor) -> torch.Tensor:
         """float32 (B, 3, H, W) -> float32 (B, dim), on the CPU."""

@@ -1,0 +1,96 @@
+"""Runs the load.py of an export on drawn pictures, and compares its answers with those of `quorate predict`."""
+
+import io
+import sys
+import warnings
+from collections.abc import Iterator
+from contextlib import contextmanager, redirect_stderr, redirect_stdout
+from importlib.util import find_spec
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import Any
+
+import torch
+from PIL import Image
+
+from quorate.schemas.errors import ConfigError
+from quorate.workers.data.shapes import generator
+from quorate.workers.data.shapes.styles import PAINTERS
+from quorate.workers.data.shapes.things import THINGS
+from quorate.workers.device import CPU
+from quorate.workers.inference.classifier import Classifier
+from quorate.workers.inference.onnx_model import TOLERANCE
+from quorate.workers.models._weights import one_line
+
+PICTURES = 3
+TEXTS = ("a drawing", "a photograph")
+"""What a model that was trained on captions chooses from."""
+
+COPIED = ("decoding", "encoder")
+"""The modules that load.py imports from its folder."""
+
+
+def check(folder: Path, model: Classifier) -> None:
+    """Raises ConfigError if the program in this folder fails, or gives other probabilities than the model."""
+    texts = TEXTS if model.facts.objective == "captions" else ()
+    if texts and find_spec("transformers") is None:  # load.py may need it for its tokenizer, and says so
+        return
+    with TemporaryDirectory(prefix="quorate-") as temporary:
+        files = _draw(Path(temporary))
+        expected = [row for row in model.among(texts).classify(files) if isinstance(row, torch.Tensor)]
+        found = _answers(folder / "load.py", files, texts)
+    difference = float((found - torch.stack(expected)).abs().max())
+    if not difference <= (TOLERANCE if _computes_as_the_export(model) else 1):
+        message = f"load.py differs from `quorate predict` by {difference:.2g} in a probability, so nothing is exported"
+        raise ConfigError(message, hint="an export needs a backbone that prepares and encodes images as open_clip does")
+
+
+def _computes_as_the_export(model: Classifier) -> bool:
+    """In float32 on a CPU. Other arithmetic can move the answer for a picture that is unlike any training image."""
+    backbone: Any = model.features.backbone
+    return backbone.device == CPU and not backbone.image_variant and backbone.checkpoint.precision == "fp32"
+
+
+def _draw(folder: Path) -> list[Path]:
+    files = [folder / f"{number}.png" for number in range(PICTURES)]
+    for file, style, thing in zip(files, PAINTERS, THINGS, strict=False):
+        Image.fromarray(generator.image(0, style, thing, 0)).save(file)
+    return files
+
+
+def _answers(program: Path, files: list[Path], texts: tuple[str, ...]) -> torch.Tensor:
+    """The program's probabilities for each file. It runs in this process, because a new one needs ten seconds."""
+    names: dict[str, Any] = {"__file__": str(program), "__name__": "load"}
+    options = [word for text in texts for word in ("--text", text)]
+    try:
+        with _as_a_program([str(program), str(files[0]), *options]):
+            exec(compile(program.read_text(encoding="utf-8"), program.name, "exec"), names)
+            return torch.tensor([names["classify"](file) for file in files])
+    except (Exception, SystemExit) as e:  # torch and open_clip raise dozens of kinds
+        hint = "try pip install --upgrade torch open_clip_torch"
+        raise ConfigError(f"load.py fails, so nothing is exported: {one_line(e)}", hint=hint) from e
+
+
+@contextmanager
+def _as_a_program(arguments: list[str]) -> Iterator[None]:
+    """Give a program its arguments and hide its output. Afterwards this process is as it was."""
+    before = sys.argv, sys.path[:], sys.dont_write_bytecode
+    hidden, output = _take_copied_modules(), io.TextIOWrapper(io.BytesIO(), encoding="utf-8")
+    sys.argv, sys.dont_write_bytecode = arguments, True
+    try:
+        with (
+            redirect_stdout(output),
+            redirect_stderr(output),
+            warnings.catch_warnings(action="ignore"),
+            torch.random.fork_rng(devices=[]),
+        ):
+            yield
+    finally:
+        sys.argv, sys.path[:], sys.dont_write_bytecode = before
+        _take_copied_modules()
+        sys.modules.update(hidden)
+
+
+def _take_copied_modules() -> dict[str, Any]:
+    """Remove the imported modules with the names of an export's, and return them."""
+    return {name: sys.modules.pop(name) for name in list(sys.modules) if name.partition(".")[0] in COPIED}

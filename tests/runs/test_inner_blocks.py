@@ -1,0 +1,177 @@
+"""`model.inner_blocks` from the tower to the export, with a small ViT on stripes that differ only in texture."""
+
+import json
+import runpy
+import sys
+from pathlib import Path
+
+import numpy as np
+import onnxruntime
+import open_clip
+import pytest
+import torch
+from PIL import Image
+from safetensors.torch import save_file
+from torch.nn import functional
+
+import quorate
+from quorate.orchestrator.export import bundle
+from quorate.schemas.errors import ConfigError
+from quorate.workers.inference.adapter_file import read_adapter
+from quorate.workers.models._inner_blocks import InnerBlocks, WithStatistics, inner_blocks
+from quorate.workers.models.open_clip import OpenClip
+from quorate.workers.models.small import Small
+from tests.support.crashes import assert_survives_crashes
+from tests.support.small_runs import SYNC, small
+
+VIT = {
+    "embed_dim": 2,
+    "vision_cfg": {"image_size": 32, "layers": 4, "width": 32, "head_width": 16, "patch_size": 8},
+    "text_cfg": {"context_length": 16, "vocab_size": 49408, "width": 8, "heads": 2, "layers": 1},
+}
+CLASSES = {"across": (1, 0), "down": (0, 1), "checked": (1, 1)}
+OWNERS = ("flat", "noisy", "striped")
+
+
+@pytest.fixture(scope="module", autouse=True)
+def folder(tmp_path_factory):
+    with pytest.MonkeyPatch.context() as patch:
+        patch.chdir(tmp_path_factory.mktemp("inner-blocks"))
+        patch.setenv("QUORATE_CACHE", str(Path("cache").absolute()))
+        Path("vit").mkdir()
+        Path("vit/open_clip_config.json").write_text(json.dumps({"model_cfg": VIT}))
+        with torch.random.fork_rng():
+            torch.manual_seed(1)
+            save_file(open_clip.CLIP(**VIT).state_dict(), "vit/open_clip_model.safetensors")
+        draw, (rows, columns) = np.random.default_rng(0), np.indices((32, 32))
+        for owner, (name, (a, b)), number in ((o, c, n) for o in OWNERS for c in CLASSES.items() for n in range(15)):
+            pixels = draw.uniform(60, 170, 3) + 20 * ((a * rows + b * columns) % 2)[..., None]
+            Path("images", owner, name).mkdir(parents=True, exist_ok=True)
+            Image.fromarray(pixels.astype(np.uint8)).save(f"images/{owner}/{name}/{number}.png")
+        yield
+
+
+def model(inner_blocks=True):
+    backbone = {"name": "open_clip", "params": {"weights": str(Path("vit").absolute())}}
+    return {"backbone": backbone, "inner_blocks": inner_blocks}
+
+
+def run(**changes):
+    experiment = {
+        "name": "stripes",
+        "data": {"params": {"root": "images"}, "partition": "by_domain", "hold_out": ["striped"]},
+        "model": model(),
+        "method": "logistic",
+        "rounds": {"versions": 6, "in_flight": 2, "quorum": 2, "floor": 2},
+        "evaluate": {"personal": True},
+    }
+    return quorate.run(experiment | changes, verbose=False)
+
+
+def files(owner):
+    return sorted(Path("images", owner).glob("*/*.png"))
+
+
+def share_right(result, owner):
+    return np.mean(
+        [found == file.parent.name for found, file in zip(result.predict(files(owner)), files(owner), strict=True)]
+    )
+
+
+@pytest.fixture(scope="module")
+def wide():
+    return run()
+
+
+@pytest.fixture(scope="module")
+def narrow():
+    return run(model=model(inner_blocks=False))
+
+
+def test_the_statistics_are_those_of_the_patches_after_three_blocks_and_do_not_depend_on_the_batch():
+    clip = OpenClip(OpenClip.Params(weights=Path("vit")))
+    images, seen = torch.randn(5, 3, 32, 32, generator=torch.Generator().manual_seed(0)), []
+    found = WithStatistics(clip).encode_images(images)
+    assert torch.equal(found[:, :2], clip.encode_images(images))
+    assert torch.equal(found[3:4], WithStatistics(clip).encode_images(images[3:4]))
+    for block in clip.image_tower().transformer.resblocks[:3]:
+        block.register_forward_hook(
+            lambda block, given, tokens: seen.append(functional.layer_norm(tokens[:, 1:], [32]))
+        )
+    clip.image_tower()(images)
+    expected = torch.cat([vector for t in seen for vector in (t.mean(dim=1), t.std(dim=1, correction=0))], dim=1)
+    torch.testing.assert_close(found[:, 2:], expected)
+
+
+def test_the_statistics_tell_textures_apart_and_zero_shot_stays(wide, narrow):
+    assert wide.accuracy > 0.9 > 0.7 > narrow.accuracy
+    assert wide.alone > 0.9 > 0.7 > narrow.alone
+    assert wide.zero_shot == narrow.zero_shot
+    assert share_right(wide, "flat") > 0.9 and share_right(quorate.load(wide.folder, client="flat-0"), "flat") > 0.9
+
+
+def test_an_owner_that_took_no_part_gets_the_model_of_a_run_without_inner_blocks(wide, narrow):
+    visitors = quorate.load(wide.folder, group="visitors")
+    expected = narrow.predict_proba(files("striped"))
+    np.testing.assert_allclose(visitors.predict_proba(files("striped")), expected, atol=1e-3)
+    assert wide.details.accuracy.held_out["striped"].final == pytest.approx(share_right(visitors, "striped"))
+
+
+def test_another_method_takes_the_embedding_from_the_same_cache(wide):
+    other = run(method="fedavg", evaluate={})
+    assert other.details.encodes == 0
+    plain = run(method="fedavg", evaluate={}, model=model(inner_blocks=False))
+    assert read_adapter(other.adapter_file).facts.sha256 == read_adapter(plain.adapter_file).facts.sha256
+    assert other.predict(files("flat")) == plain.predict(files("flat"))
+
+
+def test_masks_give_the_same_model(wide):
+    masked = run(secure_aggregation=True)
+    np.testing.assert_allclose(masked.predict_proba(files("flat")), wide.predict_proba(files("flat")), atol=1e-3)
+
+
+def test_a_run_starts_from_a_model_with_or_without_statistics(wide, narrow):
+    at_once = {"rounds": {"versions": 0, "in_flight": 2, "quorum": 2, "floor": 2}, "evaluate": {}}
+    for earlier, inner, expected in ((wide, True, wide), (narrow, True, narrow), (wide, False, narrow)):
+        started = run(start_from=str(earlier.folder), model=model(inner), **at_once)
+        found = started.predict_proba(files("flat"))
+        np.testing.assert_allclose(found, expected.predict_proba(files("flat")), atol=1e-3)
+
+
+@pytest.mark.slow
+def test_a_run_that_is_killed_resumes_to_the_same_result(tmp_path, sweep):
+    experiment = small(Path("images").absolute(), model=model(), method={"name": "logistic"}, rounds=SYNC)
+    assert_survives_crashes(experiment, tmp_path, sweep, 4)
+
+
+def test_a_tower_without_such_blocks_uses_its_embedding_and_says_so():
+    assert inner_blocks(Small(Small.Params())) == InnerBlocks()
+    result = run(model={"backbone": "tiny", "inner_blocks": True}, evaluate={})
+    assert any("model.inner_blocks has no effect" in warning for warning in result.details.warnings)
+    assert not read_adapter(result.adapter_file).facts.inner_blocks
+
+
+@pytest.mark.slow
+def test_the_export_its_model_for_visitors_and_onnx_predict_the_same(wide, narrow, monkeypatch):
+    exported, file = wide.export("exported", onnx=True), files("flat")[0]
+    monkeypatch.setattr(sys, "argv", ["load.py", str(file)])
+    monkeypatch.setattr(sys, "path", list(sys.path))
+    for program, result in ((exported, wide), (exported / "visitors", narrow)):
+        found = runpy.run_path(str(program / "load.py"))["probabilities"]
+        np.testing.assert_allclose([found], result.predict_proba(file), atol=2e-3)
+    pixels = wide.model.preprocess(file.read_bytes())[None]
+    (found,) = onnxruntime.InferenceSession(exported / "model.onnx").run(None, {"images": pixels.numpy()})
+    np.testing.assert_allclose(found, wide.predict_proba(file), atol=5e-3)
+    np.testing.assert_allclose(wide.model(pixels), wide.predict_proba(file), atol=1e-3)
+
+
+@pytest.mark.parametrize(
+    ("image", "error"),
+    [("clip.encode_image(image)", "load.py fails"), ("encode(clip.eval(), -image, (1, 2, 3))", "load.py differs")],
+)
+def test_an_export_that_does_not_predict_the_same_is_not_written(wide, monkeypatch, image, error):
+    monkeypatch.setitem(bundle.INPUT, True, ("raw features", image))
+    before = sys.argv[:], sys.path[:]
+    with pytest.raises(ConfigError, match=error):
+        wide.export("broken")
+    assert not Path("broken").exists() and (sys.argv, sys.path) == before

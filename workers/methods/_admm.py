@@ -1,0 +1,213 @@
+"""Penalised logistic regression by ADMM on sums: the client's step and the server's fit.
+
+Each image has a row z = (f / |f|, 1) and target logits t. The server fits the head to the targets by ridge regression,
+for which the sums Z^T Z and Z^T T suffice. A client then moves the targets of its images by a proximal step of the
+cross-entropy. This is ADMM in its Douglas-Rachford form, and its fixed point is the penalised logistic regression.
+
+A feature may have several parts. Each part then has its own row, head and targets, and the logits are the mean over the
+parts. The fixed point is still the regression on the whole feature, but the server needs Z^T Z only within each part.
+With seven parts that is a seventh of the bytes, and a fiftieth of the work to solve. Boyd et al. call this splitting
+across features (Distributed Optimization and Statistical Learning via ADMM, section 8.3).
+"""
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from functools import reduce
+from itertools import product
+
+import torch
+from torch.nn import functional
+
+from quorate.workers.method import Examples
+from quorate.workers.tensors import Tensors
+
+PRODUCTS, TARGETS, CANDIDATES, SCORES = "products", "targets", "candidates", "scores"
+"""Tensors of each part: the sum Z^T T, the targets (N, C, K), and the heads (K, C, D + 1) with the bias last. SCORES
+are the summed Brier scores of the C candidates."""
+
+RELAXATION = 1.6
+"""The length of a step. ADMM converges for any below 2."""
+
+BIAS_PENALTY = 0.1
+"""On the logits of the average image. It keeps a class without training images possible."""
+
+NEWTON_STEPS = 8
+"""Enough for 1,000 classes."""
+
+CHUNK = 4096
+"""Images that a client works on at a time, which bounds its working copies."""
+
+MIN_VARIANCE = 1e-4
+ROUNDING = 1.2e-7
+"""How far float32 can move an eigenvalue of Z^T Z, per image. With a smaller penalty the steps could diverge."""
+
+VARIANCE_FLOOR = 0.1
+"""What is added to the variance of a number before it is standardised, as a share of the mean variance."""
+
+Parts = Sequence[torch.Tensor]
+"""One tensor for each part of the feature."""
+
+
+@dataclass(frozen=True)
+class Penalty:
+    """plain: on the squared weights, times the features' total variance. whitened: on the variance of the logits."""
+
+    plain: float = 3e-5
+    whitened: float = 0.0
+
+    @property
+    def rho(self) -> float:
+        """ADMM's weight, which only affects its speed. With these values 20 rounds suffice."""
+        return 0.04 if self.whitened else float(0.1 * self.plain**0.3)
+
+    def matrix(self, gram: torch.Tensor, *, standardised: bool = False) -> torch.Tensor:
+        """The P of the penalty w P w, (D + 1, D + 1), which leaves the bias free.
+
+        standardised: the plain penalty acts as if each number of the feature had the same variance.
+        """
+        images = gram[-1, -1]
+        mean = gram[-1, :-1] / images
+        covariance = gram[:-1, :-1] / images - torch.outer(mean, mean)
+        variance = covariance.trace().clamp(min=MIN_VARIANCE)
+        if standardised:
+            variance = len(mean) * covariance.diagonal().clamp(min=0) + VARIANCE_FLOOR * variance
+        ridge = self.plain * variance + self.rho * ROUNDING * images
+        return functional.pad(self.whitened * covariance + torch.diag(ridge.expand(len(mean))), (0, 1, 0, 1))
+
+
+@dataclass(frozen=True)
+class Solver:
+    """Trains a candidate for each pair of a penalty and a weight of the prior, on the first parts of the features.
+
+    widths: of these parts. The first is the embedding; the others are standardised. prefix: of its tensors' names.
+    """
+
+    penalties: tuple[Penalty, ...]
+    priors: tuple[float, ...]
+    widths: tuple[int, ...]
+    prefix: str = ""
+
+    @property
+    def grid(self) -> list[tuple[Penalty, float]]:
+        """The penalty and the prior of each candidate."""
+        return list(product(self.penalties, self.priors))
+
+    @property
+    def scores(self) -> str:
+        """The name of its scores."""
+        return self.prefix + SCORES
+
+    def names(self, kind: str) -> list[str]:
+        """The name of each part's tensor of one kind, e.g. `inner_blocks.0.targets`."""
+        return [f"{self.prefix}{part}.{kind}" for part in range(len(self.widths))] if self.prefix else [kind]
+
+    def shapes(self, classes: int) -> list[tuple[int, int, int]]:
+        """Of each part's heads and products."""
+        return [(classes, len(self.grid), width + 1) for width in self.widths]
+
+    def first_heads(self, start: Parts) -> Parts:
+        """The candidates of version 0: each is its prior. start: the heads (K, D + 1) of which priors are multiples."""
+        return [torch.stack([prior * head for _, prior in self.grid], dim=1) for head in start]
+
+    def advance(
+        self, heads: Parts, examples: Examples, places: torch.Tensor, weights: torch.Tensor, kept: Tensors
+    ) -> tuple[Tensors, Tensors]:
+        """Move the targets of some images one step. Returns the change of the products, and all targets.
+
+        places: of these images among the targets. weights: of each class in the loss. kept: the targets so far, if any.
+        """
+        names, (classes, count, _) = self.names(TARGETS), heads[0].shape
+        old = [kept[name] if kept else heads[0].new_zeros(len(examples), count, classes) for name in names]
+        new, changes = [t.clone() for t in old], [torch.zeros_like(head, dtype=torch.float64) for head in heads]
+        for (rows, y), some in zip(chunks(examples, self.widths), torch.split(places, CHUNK), strict=True):
+            before, logits = torch.stack([t[some] for t in old]), _logits(rows, heads)
+            after = self._step(before if kept else logits, logits, y, weights)
+            for part, z in enumerate(rows):
+                changes[part] += torch.einsum("nck,nd->kcd", after[part].double() - before[part].double(), z.double())
+                new[part].index_copy_(0, some, after[part])
+        sent = dict(zip(self.names(PRODUCTS), (change.float().contiguous() for change in changes), strict=True))
+        return sent, dict(zip(names, new, strict=True))
+
+    def brier_scores(self, heads: Parts, examples: Examples, weights: torch.Tensor) -> torch.Tensor:
+        """For each candidate, the weighted sum of the squared errors of its probabilities."""
+        logits = torch.cat([_logits(rows, heads).mean(dim=0) for rows, _ in chunks(examples, self.widths)])
+        errors = logits.softmax(dim=2) - functional.one_hot(examples.y, len(weights))[:, None]
+        return weights[examples.y] @ errors.square().sum(dim=2)
+
+    def fit(self, grams: Parts, sums: Tensors, start: Parts) -> Parts:
+        """The candidates that fit the targets best. grams: Z^T Z of each part. start: as for `first_heads`."""
+        return [
+            self._fit_part(grams[part], sums[name], start[part], standardised=part > 0).float()
+            for part, name in enumerate(self.names(PRODUCTS))
+        ]
+
+    def _step(
+        self, targets: torch.Tensor, logits: torch.Tensor, y: torch.Tensor, weights: torch.Tensor
+    ) -> torch.Tensor:
+        """The next targets (parts, N, C, K). logits: what the server has made of the present ones.
+
+        The loss sees only the mean over the parts, so its proximal step moves all parts by the same amount.
+        """
+        sizes = weights[y, None, None] / logits.new_tensor([[penalty.rho] for penalty, _ in self.grid])
+        labels = functional.one_hot(y, len(weights))[:, None]
+        reflected = 2 * logits - targets
+        mean = reflected.mean(dim=0)
+        return targets + RELAXATION * (reflected - mean + proximal_logits(mean, labels, sizes) - logits)
+
+    def _fit_part(
+        self, gram: torch.Tensor, products: torch.Tensor, start: torch.Tensor, *, standardised: bool
+    ) -> torch.Tensor:
+        """Each candidate's W (K, C, D + 1) with the least rho |Z W - T|^2 + penalty(W - prior W0)."""
+        priors, mean = torch.tensor(self.priors, dtype=torch.float64), gram[-1] / gram[-1, -1]
+        heads = []
+        for penalty, some in zip(self.penalties, torch.split(products, len(priors), 1), strict=True):
+            pull = penalty.matrix(gram, standardised=standardised)
+            matrix = penalty.rho * gram + pull + BIAS_PENALTY * torch.outer(mean, mean)
+            wanted = penalty.rho * some + priors[:, None] * (start @ pull)[:, None]
+            heads.append(torch.linalg.solve_ex(matrix, wanted.flatten(0, 1).T).result.T.reshape(wanted.shape))
+        return torch.cat(heads, dim=1)
+
+
+def proximal_logits(logits: torch.Tensor, labels: torch.Tensor, sizes: torch.Tensor) -> torch.Tensor:
+    """The s with the least size * cross_entropy(s, label) + |s - logits|^2 / 2. labels: one-hot. Classes come last.
+
+    With u = size * softmax(s), it is s = a - u for a = logits + size * label. So u + log u = a - level, at the level
+    for which u sums to the size. Newton's method finds that level, from one that is too low.
+    """
+    pulled = logits + sizes * labels
+    wanted = pulled - pulled.amax(dim=-1, keepdim=True) + sizes + sizes.log()
+    for _ in range(NEWTON_STEPS):
+        u = _wright_omega(wanted)
+        wanted = wanted - (u.sum(dim=-1, keepdim=True) - sizes) / (u / (1 + u)).sum(dim=-1, keepdim=True)
+    return pulled - _wright_omega(wanted)
+
+
+def _wright_omega(x: torch.Tensor) -> torch.Tensor:
+    """The u with u + log u = x: an estimate within 2 %, and one step of Newton's method."""
+    x = x.clamp(min=-40)
+    soft = functional.softplus(x)
+    u = soft * (1 - soft.log1p() / (2 + soft))
+    return u * (1 + x - u.log()) / (1 + u)
+
+
+def chunks(examples: Examples, widths: Sequence[int]) -> Iterator[tuple[Parts, torch.Tensor]]:
+    """The rows z of each part, and the labels, of CHUNK images at a time."""
+    for x, y in zip(torch.split(examples.x, CHUNK), torch.split(examples.y, CHUNK), strict=True):
+        parts = torch.split(x[:, : sum(widths)], list(widths), dim=1)
+        yield [functional.pad(functional.normalize(part, dim=1), (0, 1), value=1.0) for part in parts], y
+
+
+def second_moments(examples: Examples, widths: Sequence[int]) -> Parts:
+    """The upper triangle of each part's Z^T Z."""
+    triangles = []
+    for x in torch.split(examples.x, list(widths), dim=1):
+        precise = (rows[0].double() for rows, _ in chunks(Examples(x, examples.y), x.shape[1:]))
+        gram = reduce(torch.add, (rows.T @ rows for rows in precise))
+        i, j = torch.triu_indices(len(gram), len(gram))
+        triangles.append(gram[i, j].float())
+    return triangles
+
+
+def _logits(rows: Parts, heads: Parts) -> torch.Tensor:
+    """(parts, N, C, K)."""
+    return torch.stack([torch.einsum("nd,kcd->nck", z, head).contiguous() for z, head in zip(rows, heads, strict=True)])
