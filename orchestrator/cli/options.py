@@ -53,7 +53,9 @@ SEEDS = click.option(
     "--seeds", metavar="SEEDS", help="One run per seed, NAME-s0 ...: 0..4, or 0,3,7. The same command continues them."
 )
 BEST = click.option("--best", is_flag=True, help="Use the best version by validation accuracy, not the last one.")
-GROUP = click.option("--group", metavar="NAME", help="The group whose model to use, if the run has one per group.")
+GROUP = click.option(
+    "--group", metavar="NAME", help="The group whose model to use. `visitors`: that for a site that took no part."
+)
 CLIENT = click.option("--client", metavar="NAME", help="The client whose model to use, if not all have the same.")
 SITE = click.option("--data", "site", type=FILE, metavar="SITE.YAML", help="At a site: its file.  [default: site.yaml]")
 WEIGHTS = click.option(

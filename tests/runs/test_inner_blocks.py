@@ -104,8 +104,8 @@ def test_the_statistics_are_those_of_the_patches_after_three_blocks_and_do_not_d
 
 
 def test_the_statistics_tell_textures_apart_and_zero_shot_stays(wide, narrow):
-    assert wide.accuracy > 0.9 > 0.7 > narrow.accuracy
-    assert wide.alone > 0.9 > 0.7 > narrow.alone
+    assert wide.accuracy > 0.9 and narrow.accuracy < 0.7
+    assert wide.alone > 0.9 and narrow.alone < 0.7
     assert wide.zero_shot == narrow.zero_shot
     assert share_right(wide, "flat") > 0.9 and share_right(quorate.load(wide.folder, client="flat-0"), "flat") > 0.9
 
