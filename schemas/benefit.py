@@ -1,11 +1,13 @@
 """What an owner gains by joining: its test accuracy with the federation's model, beside what it has without."""
 
+import operator
 from collections.abc import Iterable, Mapping, Sequence
 from math import sqrt
 from statistics import fmean
 
 from pydantic import Field
 
+from quorate.schemas._paired import Difference
 from quorate.schemas.base import Frozen, Label, Name
 from quorate.schemas.class_scores import Share
 
@@ -32,8 +34,7 @@ class _Accuracies(Frozen):
 class Baselines(_Accuracies):
     """What an owner reports: accuracies on the same test images.
 
-    variance: of federation minus alone, as in McNemar's test: the sum of the squared weights of the images that only
-    one of the two gets right. The weights of all images add up to 1.
+    variance: of federation minus alone, as in `Paired`.
     """
 
     variance: Share
@@ -43,11 +44,11 @@ class Gain(_Accuracies):
     """The accuracies of one owner, or their means over the owners."""
 
     gain: float = Field(description="personal, or else joint, minus alone, -1 to 1")
-    margin: float = Field(description="half the width of the 95 % interval of the gain, as a share")
+    margin: float = Field(description="half the width of the interval of the gain, as in `Difference`")
 
     @classmethod
     def of(cls, owners: Sequence[Baselines], images: float) -> "Gain":
-        """The mean over owners with so many test images in all.
+        """The mean over owners with so many test images in all, and a 95 % interval that stands by itself.
 
         Two more images on which the models differ keep the interval from vanishing if there are none.
         """
@@ -57,14 +58,48 @@ class Gain(_Accuracies):
         return cls.model_validate(means | {"gain": gain, "margin": Z * sqrt(variance)})
 
 
+class Question(Frozen):
+    """Whether a model of the run is better than another one, on the test images of each owner and on average."""
+
+    mean: Difference | None = Field(None, description="each owner counting the same; null if it was not asked")
+    owners: dict[Name, Difference] = Field({}, description="by the owner of the test images")
+    models: int = Field(0, exclude_if=operator.not_, description="the most models of others that an owner has scored")
+    not_asked: str = Field("", exclude_if=operator.not_, description="why there is no answer")
+
+
+class Change(Question):
+    """The result of a run with `start_from` against its version 0."""
+
+    classes: dict[Label, Difference] = Field({}, description="recall on the test images of all owners together")
+    untested: tuple[Label, ...] = Field((), description="classes without a test image")
+
+
 class Benefit(Frozen):
-    """The federation against each owner alone."""
+    """The federation against each owner alone. Reports of Quorate 0.7 and older lack the three questions.
+
+    `mean` and `clients` have the accuracies of all models for the first question, or if `balanced` for the second.
+    """
 
     balanced: bool = Field(False, description="whether all classes of an owner count the same in these accuracies")
     baseline: str = Field("", description="the method, if it is a baseline and no federation")
     mean: Gain
     clients: dict[Name, Gain]
     never_found: tuple[Label, ...] = Field((), description="classes of which no personal model finds a test image")
+    own_images: Question | None = Field(
+        None, exclude_if=operator.not_, description="question 1: joint against alone on the owner's images as they are"
+    )
+    equal_classes: Question | None = Field(
+        None, exclude_if=operator.not_, description="question 2: each class counts the same, also when alone is fitted"
+    )
+    other_owners: Question | None = Field(
+        None, exclude_if=operator.not_, description="question 3: joint against the own models of the other owners"
+    )
+    personal: Question | None = Field(
+        None, exclude_if=operator.not_, description="personal against alone: question 1, or if `balanced` question 2"
+    )
+    counts_images: bool = Field(
+        False, exclude_if=operator.not_, description="workers of an earlier release took each image for a patient"
+    )
 
 
 def gains(owners: Mapping[str, Baselines], images: Mapping[str, float]) -> tuple[Gain, dict[str, Gain]]:

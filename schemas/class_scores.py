@@ -47,6 +47,7 @@ class Predictions(Frozen):
     owner does (the area under the one-vs-rest ROC curve). Classes without such a pair of images have none.
     Several labels and captions have no cells, but the number of `images`, and `labels` or `retrieval`.
     histograms: by class. In a task with several clients, the first has those of all, and the others have none.
+    grouped_pairs: by class, how many pairs of its images belong to one group, such as a patient, or are copies.
     """
 
     cells: Annotated[tuple[Cell, ...], Field(max_length=2**20)] = ()
@@ -55,6 +56,7 @@ class Predictions(Frozen):
     labels: dict[ClassNumber, LabelCounts] = Field(default={}, exclude_if=operator.not_)
     retrieval: Retrieval | None = Field(default=None, exclude_if=operator.not_)
     histograms: dict[ClassNumber, Histogram] = Field(default={}, exclude_if=operator.not_)
+    grouped_pairs: dict[ClassNumber, ImageCount] = Field(default={}, exclude_if=operator.not_)
 
     @property
     def total(self) -> int:
@@ -81,6 +83,9 @@ class ClassScores(Frozen):
 
     name: Label = Field(description="name of the class")
     images: NonNegativeInt = Field(description="number of test images of the class")
+    grouped_pairs: NonNegativeInt = Field(
+        default=0, exclude_if=operator.not_, description="pairs of them that belong to one group, or are copies"
+    )
     zero_shot: Share | None = Field(default=None, description="recall of the frozen backbone, 0 to 1")
     recall: Share | None = Field(
         default=None, description="share of the images of the class that are recognised, 0 to 1"
@@ -134,12 +139,14 @@ def _by_number(
 ) -> tuple[ClassScores, ...]:
     rankings = _rankings(predictions)
     images, taken, right = _totals(predictions)
-    before = _totals(zero_shot)
+    before, grouped = _totals(zero_shot), Counter[int]()
+    for one in predictions:
+        grouped.update(one.grouped_pairs)
     return tuple(
         ClassScores(
             name=name, images=images[c], zero_shot=_ratio(before[2][c], before[0][c]),
             recall=_ratio(right[c], images[c]), precision=_ratio(right[c], taken[c]),
-            f1=_ratio(2 * right[c], images[c] + taken[c]), **rankings.get(c, {}),
+            f1=_ratio(2 * right[c], images[c] + taken[c]), grouped_pairs=grouped[c], **rankings.get(c, {}),
         )
         for c, name in names.items()
     )  # fmt: skip
@@ -213,6 +220,14 @@ def _totals(predictions: Iterable[Predictions]) -> tuple[Counter[int], Counter[i
             taken[c] += label.taken
             right[c] += label.right
     return images, taken, right
+
+
+def _units(images: float, grouped_pairs: float) -> float:
+    """How many independent images these are worth, if those of a group are all right or all wrong (Kish).
+
+    With groups of equal size it is their number.
+    """
+    return max(min(1.0, images), images / (1 + 2 * max(0.0, grouped_pairs) / images)) if images > 0 else 0.0
 
 
 def _ratio(part: int, whole: int) -> float | None:

@@ -67,21 +67,24 @@ DISCLOSURES = (
         is_sent=lambda experiment: not (experiment.get("privacy") or experiment.get("secure_aggregation")),
     ),
     Disclosure(
-        "each client's exact accuracies, also of models of its own, and how many test images its rare classes have",
+        "each client's exact accuracies, also of models of its own, how many test images its rare classes have, and "
+        "about how many patients or other groups its test images are of",
         {
-            "ClientResult": "metrics baselines",
+            "ClientResult": "metrics baselines comparisons",
+            "Paired": "before after variance cubes images models",
             "Baselines": "zero_shot alone joint personal variance",
-            "metrics": "accuracy validation zero_shot examples tail tail_zero_shot tail_examples",
+            "metrics": "accuracy validation zero_shot examples tail tail_zero_shot tail_examples grouped_pairs",
         },
         when="unless `privacy.unit` is image or group, which also rules out the next two",
         is_sent=lambda experiment: not keeps_scores(experiment),
     ),
     Disclosure(
-        "confusion matrices, scores per class and histograms of the test images' scores; they show about how many "
-        "images of each class a client has, also for training, and in a small set the score of each image",
+        "confusion matrices, scores per class, balanced accuracies and histograms of the test images' scores; they "
+        "show about how many images of each class a client has, also for training, and in a small set the score of "
+        "each image",
         {
-            "ClientResult": "predictions zero_shot_predictions personal_predictions",
-            "Predictions": "cells auc images labels retrieval histograms",
+            "ClientResult": "predictions zero_shot_predictions personal_predictions class_changes",
+            "Predictions": "cells auc images labels retrieval histograms grouped_pairs",
             "LabelCounts": "images taken right average_precision",
             "Retrieval": "image_to_text_1 image_to_text_5 text_to_image_1 text_to_image_5",
             "Histogram": "own others",
@@ -95,6 +98,13 @@ DISCLOSURES = (
         {"ClientResult": "validation_predictions"},
         when="with `evaluate.thresholds`, or an `evaluate.score` other than accuracy",
         is_sent=lambda experiment: _counts_validation(experiment) and not keeps_scores(experiment),
+    ),
+    Disclosure(
+        "a linear model of one client's training and validation images, without mask or noise, for the coordinator "
+        "and the other sites that send one; it can show which classes the client has, and whether an image was used",
+        {"ClientResult": "own_model"},
+        when="only with `share_own_model: true` in the site's policy, and never with `privacy` or `secure_aggregation`",
+        is_sent=lambda experiment: not (experiment.get("privacy") or experiment.get("secure_aggregation")),
     ),
     Disclosure(
         "a random id and the size of each private state, and whether it was lost",
@@ -111,7 +121,8 @@ DISCLOSURES = (
             "Description": "fingerprint",
             "ClientResult": "encodes",
             "Label": "encodes",
-            "metrics": "queries alone_overdue per_class_withheld",
+            "metrics": "queries alone_overdue per_class_withheld balanced_withheld comparisons_withheld "
+            "no_shared_model",
         },
     ),
     Disclosure(

@@ -4,7 +4,8 @@ from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any, TypeVar
 
-from quorate.schemas.benefit import BASELINES, Baselines, Benefit, gains
+from quorate.schemas._questions import Answers
+from quorate.schemas.benefit import Benefit
 from quorate.schemas.class_scores import (
     Cell,
     ClassScores,
@@ -46,7 +47,7 @@ class Evaluations:
     tails, zero_shot_tail: accuracy on the test images of each client's rare classes, and their number.
     validations: accuracies on the validation images, by version and client.
     classes: their names. predictions, zero_shot_predictions: of each owner whose worker reports them.
-    facts: all that was reported, by version and owner. spec: the keys of `evaluate` in the experiment.
+    facts: all that was reported, by version and owner. spec: the keys of `evaluate` in the `experiment`.
     keeps_scores: the run is on sites, and its privacy keeps all scores there.
     """
 
@@ -64,6 +65,7 @@ class Evaluations:
         self.predictions: dict[int, dict[str, Predictions]] = {}
         self.zero_shot_predictions: dict[str, Predictions] = {}
         self.facts: dict[int, dict[str, Mapping[str, Any]]] = {}
+        self.experiment: Mapping[str, Any] = {}
         self.spec: Mapping[str, Any] = {}
         self.method = ""
         self.keeps_scores = False
@@ -75,7 +77,7 @@ class Evaluations:
         """Add an event. Returns the evaluation that it completes, unless a later version has a complete one."""
         facts, owner = event.facts, str(event.client)
         if event.event == "started":
-            experiment = facts.get("experiment", {})
+            self.experiment = experiment = facts.get("experiment", {})
             self.spec, self.method = experiment.get("evaluate", {}), experiment.get("method", {}).get("name", "")
             self.keeps_scores = bool(experiment.get("sites")) and keeps_scores(experiment)
         if event.event in ("described", "joined"):
@@ -156,16 +158,11 @@ class Evaluations:
 
     def benefit(self, version: int) -> Benefit | None:
         """The federation against each owner alone; None if nobody has compared them at this version."""
-        owners = {owner: Baselines.model_validate(b) for owner, b in self.reported(version, "baselines").items()}
-        if not owners:
-            return None
-        overall, clients = gains(owners, self.examples)
-        personal = class_scores(self.classes, self._predictions(version, "personal_predictions"))
-        missed = tuple(c.name for c in personal if c.images and not c.recall)
-        baseline = self.method if self.method in BASELINES else ""
-        return Benefit(
-            baseline=baseline, balanced=self.score != "accuracy", mean=overall, clients=clients, never_found=missed
-        )
+        return Answers(self, version).benefit()
+
+    def grouped_pairs(self, version: int, owner: str) -> float:
+        """How many pairs of an owner's test images belong to one group, or are copies."""
+        return max(0.0, float(self.facts.get(version, {}).get(owner, {}).get("grouped_pairs", 0.0)))
 
     def reported(self, version: int, fact: str) -> dict[str, Any]:
         """A fact of each training client that has reported it."""

@@ -9,9 +9,10 @@ from typing import Annotated, Any, Literal
 
 from pydantic import BaseModel, Field, SecretStr, StringConstraints, ValidationError, field_serializer
 
+from quorate.schemas._paired import Asked, Paired
 from quorate.schemas.base import WIRE, Frozen, Label, Name, Sha256, Shown, Wire
 from quorate.schemas.benefit import Baselines
-from quorate.schemas.class_scores import Predictions
+from quorate.schemas.class_scores import ClassNumber, Predictions
 from quorate.schemas.privacy import Protection
 from quorate.schemas.splits import SplitChanges, SplitRecord
 
@@ -25,7 +26,12 @@ OVERDUE = "did not finish within the deadline"
 VISITORS = "visitors"
 """The group of held-out owners, if the method has a model for them."""
 REVISION = "+2"
-"""Follows the version of those loops of 0.3.0 that know predictions. They know neither histograms nor baselines."""
+"""Follows the version of a loop that knows more than that release: 0.3.0 predictions, and 0.7.0 comparisons."""
+
+_OWN_MODEL, _EARLIER = "own_model", "earlier"
+"""Inputs and outputs of an evaluation (see `Task`)."""
+_MOST_VISITING = 16
+"""The most own models of other owners that an owner scores."""
 
 TaskId = Annotated[str, StringConstraints(pattern=r"^[a-zA-Z0-9][a-zA-Z0-9_.-]{0,199}$")]
 """The id of a task, the same in all attempts. It is safe in a Celery id, an object key and a file name."""
@@ -127,6 +133,8 @@ class Task(Header):
     setting: the resolved experiment. inputs: for `train` and `evaluate` the `model` of `group` at version `base`; for
     `merge` the merged `model`, each counted update as `update/<base>/<client>`, and the models that the updates started
     from as `base/<base>`. protection: for `train`, in a run with differential privacy or secure aggregation.
+    An evaluation may also get version 0 as `earlier`, and other sites' models as `own_model/<client>`. A client with
+    the output `own_model` is asked for its own.
     stacked: the clients' updates go together into the output `updates`. Only the pool gets such tasks.
     """
 
@@ -181,7 +189,8 @@ class ClientResult(Frozen):
     predictions, zero_shot_predictions: of the evaluated model and of the frozen backbone, for the client's test images.
     validation_predictions: for the validation images of all clients of the task; only the first client has them.
     baselines: at the end of a run. With `evaluate.personal` it comes with `personal_predictions`, and `private` is the
-    personal model.
+    personal model. comparisons: the answers for the verdict. own_model: of the client's images alone, for other sites.
+    class_changes: by class, version 0 and this one, for all clients of the task; only the first client has them.
     """
 
     client: Name
@@ -198,6 +207,9 @@ class ClientResult(Frozen):
     validation_predictions: Predictions | None = Field(default=None, exclude_if=operator.not_)
     personal_predictions: Predictions | None = Field(default=None, exclude_if=operator.not_)
     baselines: Baselines | None = Field(default=None, exclude_if=operator.not_)
+    comparisons: dict[Asked, Paired] = Field(default={}, exclude_if=operator.not_)
+    class_changes: dict[ClassNumber, Paired] = Field(default={}, exclude_if=operator.not_)
+    own_model: BlobRef | None = Field(default=None, exclude_if=operator.not_)
 
 
 class Manifest(Frozen):
@@ -245,19 +257,23 @@ def to_loop(message: Manifest | TaskFailure, sender: str | None = None) -> str:
     sender: the loop's version; None: this version; empty: one before 0.2, which does not say.
     """
     new: dict[str, Any] = {}
+    of_results: dict[str, Any] = {}
     is_before_0_3 = sender == "" or (sender or "").startswith("0.2.")
+    if sender == "0.7.0" or not knows_stacks(sender):
+        of_results = {"comparisons": True, "class_changes": True, "own_model": True, "predictions": {"grouped_pairs"}}
     if is_before_0_3 or sender == "0.3.0":
-        new["results"] = {"__all__": {"predictions", "zero_shot_predictions", "baselines"}}
+        of_results |= {"predictions": True, "zero_shot_predictions": True, "baselines": True}
     elif sender == f"0.3.0{REVISION}":
-        unknown = {"predictions": {"histograms"}, "zero_shot_predictions": {"histograms"}, "baselines": True}
-        new["results"] = {"__all__": unknown}
+        of_results |= {"predictions": {"histograms", "grouped_pairs"}, "zero_shot_predictions": {"histograms"}}
+        of_results["baselines"] = True
     if is_before_0_3 or (sender or "").startswith(("0.3.", "0.4.", "0.5.")):
         new |= {"refused": True, "pending": True}
     if is_before_0_3:
         new["device"] = True
     if sender == "":
-        new["unreadable"] = True
-        new["results"]["__all__"].add("unreadable")
+        new["unreadable"] = of_results["unreadable"] = True
+    if of_results:
+        new["results"] = {"__all__": of_results}
     return message.model_dump_json(exclude_defaults=True, exclude=new)
 
 

@@ -11,13 +11,14 @@ DELTA = 1e-5
 
 
 class Policy(Frozen):
-    """Which runs a site works for, and what it tells them. The default allows everything.
+    """Which runs a site works for, and what it tells them. The default allows every run.
 
     methods: those allowed. backbones: those allowed: a plugin, a name on the hub, `MODEL:TAG`, or a path of weights.
     masks: require `secure_aggregation`. epsilon: the most that all runs spend together.
     delta, unit: with `epsilon`, the largest delta of a run, and the least that it must protect.
     per_class: whether scores per class may leave. min_count: the smallest number of images that may be reported.
     approve: each experiment waits for `quorate approve`.
+    share_own_model: a model of this site's images alone may go to other sites, and theirs are scored here.
     """
 
     methods: tuple[Shown, ...] | None = None
@@ -29,11 +30,14 @@ class Policy(Frozen):
     per_class: bool = True
     min_count: int = Field(default=1, ge=1)
     approve: bool = False
+    share_own_model: bool = False
 
     @model_validator(mode="after")
     def _check_epsilon(self) -> Self:
         if self.epsilon is None and (self.delta, self.unit) != (DELTA, "image"):
             raise ValueError("`delta` and `unit` have no effect without `epsilon`")
+        if self.share_own_model and (self.masks or self.epsilon):
+            raise ValueError("an own model has neither mask nor noise: leave out `share_own_model`")
         return self
 
     @model_serializer(mode="wrap")
@@ -47,7 +51,8 @@ class Policy(Frozen):
 
     def lines(self) -> list[str]:
         """The policy in a few short lines for its owner."""
-        return list(self._rules()) or ["any run is allowed"]
+        shared = ["a model of this site's images alone may go to other sites"] if self.share_own_model else []
+        return [*(list(self._rules()) or ["any run is allowed"]), *shared]
 
     def _rules(self) -> Iterator[str]:
         for name, allowed in (("methods", self.methods), ("backbones", self.backbones)):

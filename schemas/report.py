@@ -8,7 +8,7 @@ from typing import Literal
 from pydantic import Field, NonNegativeInt
 
 from quorate.schemas.base import Frozen, Name, Sha256
-from quorate.schemas.benefit import Benefit
+from quorate.schemas.benefit import Benefit, Change
 from quorate.schemas.class_scores import Cell, ClassScores, Scores
 from quorate.schemas.objective import StoredObjective
 from quorate.schemas.privacy import PrivacySpent
@@ -79,6 +79,8 @@ class Report(Frozen):
     objective: StoredObjective = Field("single_label", description="decides what accuracy means (docs/labels.md)")
     accuracy: Accuracies
     benefit: Benefit | None = Field(None, exclude_if=operator.not_, description="against each owner alone")
+    not_compared: str = Field("", exclude_if=operator.not_, description="why there is no `benefit`")
+    change: Change | None = Field(None, exclude_if=operator.not_, description="with `start_from`: against version 0")
     scores: Scores = Field(Scores(), description="of the last version, on the test images of all training clients")
     classes: tuple[ClassScores, ...] = Field((), description="as `scores`, for each class; empty if they are unknown")
     confusion: tuple[Cell, ...] = Field(

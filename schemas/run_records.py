@@ -19,8 +19,9 @@ class OpenTask(Frozen):
     """A task without its grants, which are secret and created again for each attempt.
 
     asked_at, started_at: by the run's clock; started_at is null until the first heartbeat. sent: this attempt was
-    certainly published. private: the clients' private state when they were asked. inputs: of a merge task.
+    certainly published. private: the clients' private state when they were asked. inputs: beside the model.
     stacked: its clients upload their updates as one blob, and have no private state.
+    lenders: the clients of an evaluation that are asked for their own models.
     """
 
     task_id: str
@@ -36,6 +37,7 @@ class OpenTask(Frozen):
     private: dict[Name, BlobRef] = {}
     inputs: dict[str, BlobRef] = {}
     stacked: bool = Field(default=False, exclude_if=operator.not_)
+    lenders: tuple[Name, ...] = Field(default=(), exclude_if=operator.not_)
 
 
 class Accepted(Frozen):
@@ -188,6 +190,7 @@ class Commit(Frozen):
     seq: the number of training tasks so far. staleness: the number of counted updates by lag.
     revealed: how often a client was in a sum that was unmasked but never committed; it costs privacy budget too.
     refused: why sites do not take part, whether they have refused or the run has.
+    own_models: by client, the models that sites have sent for the other sites to score.
     since: only in the store: the version of the complete commit that this one is a difference from; null if it is
     complete itself (quorate.orchestrator.storage.commits).
     """
@@ -219,6 +222,7 @@ class Commit(Frozen):
     staleness: dict[int, int] = {}
     revealed: dict[Name, int] = Field(default={}, exclude_if=lambda revealed: not revealed)
     refused: dict[Name, str] = Field(default={}, exclude_if=operator.not_)
+    own_models: dict[Name, BlobRef] = Field(default={}, exclude_if=operator.not_)
     validation: Validation = Field(default=Validation(), exclude_if=lambda validation: validation.last < 0)
     cursor: str
     seq: NonNegativeInt = 0

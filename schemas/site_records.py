@@ -9,8 +9,9 @@ from quorate.schemas.base import Frozen, Name, Sha256
 from quorate.schemas.experiment import Setting, StoredExperiment
 from quorate.schemas.messages import ClientResult, Count, Split
 
-Sent = Literal["description", "model", "update", "answer", "refusal", "failure", "images"]
-"""What can leave a site. model: version 0, made without images. answer: a manifest. images: for a black box."""
+Sent = Literal["description", "model", "update", "answer", "refusal", "failure", "images", "own_model"]
+"""What can leave a site. model: version 0, made without images. answer: a manifest. images: for a black box.
+own_model: of one client's images alone, for other sites."""
 
 
 class SentRecord(Frozen):

@@ -10,6 +10,7 @@ from quorate.schemas.run_records import Event
 INCOMPLETE = {
     "alone_overdue": "{} had no time to fit a model alone or a personal one: raise rounds.deadline_s",
     "per_class_withheld": "the scores per class leave out {}, whose site's policy withholds them",
+    "comparisons_withheld": "the verdict leaves out {} with fewer groups to test on than the site's min_count",
 }
 """Warnings, by the fact with which an owner says that its evaluation lacks something."""
 

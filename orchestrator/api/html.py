@@ -29,4 +29,4 @@ def table(rows: Sequence[Mapping[str, Any]], columns: Iterable[str]) -> str:
 
 
 def _cell(name: str, value: Any) -> str:
-    return percent(value) if value is None or name in SHARES else str(value)
+    return percent(value) if value is None or (name in SHARES and not isinstance(value, str)) else str(value)

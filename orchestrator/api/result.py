@@ -10,7 +10,8 @@ from quorate.infra import settings
 from quorate.orchestrator.api.hints import python_hints
 from quorate.orchestrator.api.html import paragraph, table
 from quorate.orchestrator.formatting import percent
-from quorate.orchestrator.reports import summary
+from quorate.orchestrator.reports import _tables, summary
+from quorate.orchestrator.reports._topics import topics
 from quorate.orchestrator.reports.html.file import write_page
 from quorate.orchestrator.reports.run_catalog import saved_timeline
 from quorate.orchestrator.reports.verdict import verdicts
@@ -81,8 +82,10 @@ class Result:
         parts = [
             paragraph(head + " → ".join(map(percent, self.details.accuracy.change()))),
             table(self.clients, ("client", "images", "zero_shot", "accuracy", *compared)),
-            *map(paragraph, self.verdicts),
         ]
+        if self.details.benefit and (asked := _tables.questions(self.details)):
+            parts.append(table([dict(zip(asked.head, row, strict=True)) for row in asked.rows], asked.head))
+        parts += map(paragraph, self.verdicts)
         if held_out:
             parts += [paragraph("Nobody trains on:"), table(held_out, ("domain", "zero_shot", "accuracy"))]
         return "".join(parts)
@@ -138,8 +141,22 @@ class Result:
 
     @property
     def verdicts(self) -> list[str]:
-        """Sentences on where the model fails, and on whether joining has helped."""
+        """Sentences on where the model fails, where joining has helped or hurt, and what `start_from` has changed."""
         return list(verdicts(self.details))
+
+    @property
+    def questions(self) -> list[Row]:
+        """A row for each of the three questions of the verdict. `details.benefit` has the single owners.
+
+        question: `own_images`, `equal_classes` or `other_owners`; alone, joint: mean accuracies; gain: their
+        difference; margin: half the width of its interval; not_asked: why these four are None, or empty.
+        """
+        columns = {"alone": "before", "joint": "after", "gain": "gain", "margin": "margin"}
+        return [
+            {"question": topic.key, "not_asked": topic.joint.not_asked,
+             **{column: getattr(topic.joint.mean, name, None) for column, name in columns.items()}}
+            for topic in topics(self.details)
+        ]  # fmt: skip
 
     @cached_property
     def history(self) -> list[Row]:
@@ -172,7 +189,7 @@ class Result:
         client; images: to train on; zero_shot, accuracy: before and after; asked, accepted, late, rejected, lost: what
         became of its updates; weight: the sum of their weights; adapter: its name, if the clients train different ones.
         If the run has compared them: alone, personal: as the properties; gain: personal, or else accuracy, minus alone;
-        margin: half the width of its 95 % interval.
+        margin: half the width of its interval, which allows for all owners and questions.
         """
         images = {name: parts["train"] for name, parts in Evaluations(self._events).clients.items()}
         accuracy, ledger = self.details.accuracy, self.details.ledger

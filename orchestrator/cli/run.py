@@ -92,6 +92,4 @@ def print_result(report: Report, folder: Path, *, as_json: bool, verbose: bool =
         formatting.print_lines(console, f"{folder}/ holds {', '.join(sorted(p.name for p in folder.iterdir()))}\n")
     else:
         plain_text.print_summary(report, folder, console)
-    for line in plain_text.closing_lines(report).splitlines():
-        splits_figure = len(line) > console.width and " ± " in line
-        formatting.print_lines(console, line.replace(": ", ":\n  ", 1) if splits_figure else line, wrap=True)
+    plain_text._print_sentences(plain_text.closing_lines(report).splitlines(), console)

@@ -7,6 +7,7 @@ from collections.abc import Collection
 from math import inf
 
 from quorate.orchestrator.engine import increments
+from quorate.orchestrator.engine._comparisons import unusable_own_model
 from quorate.orchestrator.engine.events import record_answered, record_lost
 from quorate.orchestrator.engine.protected_rounds import ProtectedRounds
 from quorate.orchestrator.engine.run_state import RunState
@@ -144,11 +145,15 @@ class Admission:
             self._take_evaluation(task, result, at)
 
     def _take_evaluation(self, task: OpenTask, result: ClientResult, at: float) -> None:
-        if problem := implausible(result) or unusable_personal_model(result, task, self.commits.run):
+        run = self.commits.run
+        problem = unusable_personal_model(result, task, run) or unusable_own_model(result, task, run)
+        if problem := implausible(result) or problem:
             self._record_loss(task, result.client, at, problem)
             return
         self.state.journal.record("evaluated", at, task.base, result.client, **_scores(result))
         self.state.add_validation(task, result, self.plan.experiment.evaluate.score)
+        if result.own_model:
+            self.state.own_models[result.client] = result.own_model
 
     def _take_update(self, task: OpenTask, result: ClientResult, at: float) -> None:
         state, model = self.state, self.state.model.tensors.get(task.group, {})
@@ -229,5 +234,7 @@ def _scores(result: ClientResult) -> dict[str, object]:
     """The facts of an evaluation: its metrics, and what else the worker reports."""
     names = ("predictions", "zero_shot_predictions", "validation_predictions", "personal_predictions", "baselines")
     parts = {name: getattr(result, name) for name in names} | {"personal_model": result.private}
-    metrics = {name: value for name, value in result.metrics.items() if name not in parts}
-    return metrics | {name: part.model_dump(mode="json") for name, part in parts.items() if part}
+    compared = {"comparisons", "class_changes"}
+    metrics = {name: value for name, value in result.metrics.items() if name not in {*parts, *compared}}
+    dumped = {name: part.model_dump(mode="json") for name, part in parts.items() if part}
+    return metrics | dumped | result.model_dump(mode="json", include=compared)

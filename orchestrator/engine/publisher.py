@@ -15,6 +15,7 @@ from quorate.schemas.base import digest
 from quorate.schemas.errors import BusError
 from quorate.schemas.experiment import WEEK_S, Experiment
 from quorate.schemas.messages import (
+    _OWN_MODEL,
     OWN,
     STARTING,
     BlobRef,
@@ -115,6 +116,8 @@ class Publisher:
             kinds = {"update": "updates"} if task.site else {"update": "updates", "private": "private"}
         elif task.kind == "evaluate" and self.experiment.evaluate.personal and not task.site:
             kinds = {"private": "personal"}
+        elif client in task.lenders:
+            kinds = {_OWN_MODEL: _OWN_MODEL}
         return {
             name: upload_target(self.blobs, keys.upload(self.run, kind, task.task_id, task.attempt, client), ttl)
             for name, kind in kinds.items()

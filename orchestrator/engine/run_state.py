@@ -32,6 +32,7 @@ class RunState(TaskState):
     model: the tensors of the open version. model_blobs: where the models lie that tasks may start from, by version and
     group. latest: the last counted update of each client, for aggregators and methods that need it.
     stopped: why the run ends at the current version, before its last one; else empty.
+    own_models: those that sites have sent, by client (`_comparisons`).
     journal: the events since the last commit.
     """
 
@@ -39,6 +40,7 @@ class RunState(TaskState):
     seen: set[tuple[str, int, str]] = field(default_factory=set)
     ledger: Ledger = field(default_factory=Ledger)
     private: dict[str, BlobRef] = field(default_factory=dict)
+    own_models: dict[str, BlobRef] = field(default_factory=dict)
     validation: Validation = field(default_factory=Validation)
     stopped: str = ""
     least: int = 1
@@ -61,6 +63,7 @@ class RunState(TaskState):
         self.model_blobs, self.latest, self.garbage = dict(commit.models), dict(commit.table), Garbage()
         self.version, self.seq, self.validation, self.stopped = commit.version, commit.seq, commit.validation, ""
         self.private, self.refused, self.pause, self.excuses = dict(commit.private), dict(commit.refused), None, {}
+        self.own_models = dict(commit.own_models)
         self.closing = {refining.group: refining for refining in commit.refining}
         self.roster = groups.Roster.of(commit.descriptions, commit.assignment, models)
         self.rounds = {group: commit.rounds.get(group, fresh) for group in models}
@@ -81,7 +84,7 @@ class RunState(TaskState):
             "seen": tuple(sorted(self.seen)), "ledger": self.ledger.entries, "private": self.private,
             "staleness": self.ledger.staleness, "revealed": self.ledger.revealed, "refused": self.refused,
             "accepted": tuple(self.accepted.values()), "refining": tuple(self.closing.values()),
-            "validation": self.judged(),
+            "validation": self.judged(), "own_models": self.own_models,
         }  # fmt: skip
 
     # --- questions

@@ -5,16 +5,20 @@ The selector, a plugin in `selectors/`, picks among the free clients. `round_rul
 
 from collections import Counter
 from collections.abc import Collection, Iterable, Mapping
+from functools import cached_property
 from math import inf
 from random import Random
 
 from quorate.infra.clock import Clock
+from quorate.orchestrator.engine._comparisons import with_models
 from quorate.orchestrator.engine.decision_log import DecisionLog
 from quorate.orchestrator.engine.round_rule import Progress
 from quorate.orchestrator.engine.run_state import RunState
 from quorate.orchestrator.engine.stacks import may_stack
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.simulation.simulator import Simulator
+from quorate.orchestrator.storage import keys
+from quorate.orchestrator.storage.commits import Commits
 from quorate.schemas.base import derive
 from quorate.schemas.errors import QuorumError
 from quorate.schemas.events import Problem, ResentEvent, Update, of_type
@@ -73,12 +77,23 @@ class Scheduler:
         is_due = version == 0 or (is_last and spec.final) or (spec.every and version % spec.every == 0)
         if wanted == self.evaluated or not (is_due or (self.plan.experiment.sites and is_last)):
             return
-        self.evaluated = wanted
         tasks = evaluation_tasks(self.state, self.state.commit, self.clock.now())
-        if not is_due:
+        if is_due:
+            first = self._first_models if version else {}
+            tasks = tuple(with_models(task, self.state, self.plan.experiment, first) for task in tasks)
+        else:
             tasks = tuple(task.model_copy(update={"clients": (), "private": {}}) for task in tasks)
+        self.evaluated = wanted
         if new := tuple(t for t in tasks if not self.state.knows(t.task_id)):
             self.decisions.ask(new)
+
+    @cached_property
+    def _first_models(self) -> dict[str, BlobRef]:
+        """Version 0 by group, if it is the result of an earlier run. The store keeps it for good. Raises BlobError."""
+        if not self.plan.experiment.start_from:
+            return {}
+        commits = self.decisions.versions.commits
+        return Commits(commits.run, commits.blobs).read(keys.version(commits.run, 0)).models[0]
 
     def failed(self, group: str) -> QuorumError:
         """The error for a round with too few updates: what was needed, who was asked, and what became of it."""

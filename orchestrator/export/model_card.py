@@ -4,16 +4,18 @@ It is made from the report and the journal of the run, so it holds nothing that 
 """
 
 import re
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from importlib.metadata import version
 from math import sqrt
 from typing import Any
 
 from quorate import __version__
+from quorate.orchestrator.export import _card_verdict
+from quorate.orchestrator.export._markdown import code, table, text
 from quorate.orchestrator.formatting import percent, size
 from quorate.orchestrator.privacy.budget import group_epsilon
-from quorate.orchestrator.reports.confidence_intervals import wilson
+from quorate.orchestrator.reports.confidence_intervals import _grouped_wilson
 from quorate.schemas.adapter import AdapterFacts
 from quorate.schemas.class_scores import ranking_scores
 from quorate.schemas.disclosure import disclosures
@@ -121,11 +123,12 @@ class CardData:
 
 @dataclass(frozen=True)
 class Score:
-    """Numbers of test images of one owner: all, and those classified correctly."""
+    """Numbers of test images of one owner: all, and those classified correctly. grouped_pairs: in one group."""
 
     images: int
     right: int
     zero_shot: int | None
+    grouped_pairs: float = 0.0
 
 
 def write(card: CardData) -> str:
@@ -137,6 +140,7 @@ def write(card: CardData) -> str:
         *_use(card),
         *_data(card, evaluations, scores),
         *_accuracy(card, evaluations, scores),
+        *_card_verdict.sections(card.report, card.events, evaluations, card.facts.version),
         *_method(card),
         *_privacy(card, evaluations),
     ]
@@ -150,7 +154,7 @@ def _head(card: CardData, clients: int) -> list[str]:
     owners = f"{len(first(card.events, StartedEvent).experiment['sites'])} sites" if card.site else f"{clients} clients"
     return [
         f"---\nlibrary_name: open_clip\npipeline_tag: {pipeline}\ntags: [clip, federated-learning]\n---",
-        f"# {facts.run}: {_text(facts.method.name)} on {_text(_backbone(card))}",
+        f"# {facts.run}: {text(facts.method.name)} on {text(_backbone(card))}",
         f"An adapter for a frozen CLIP that {purpose}. It has {size(card.bytes)} of "
         f"tensors and was trained with Quorate on the images of {owners}, up to version {facts.version}."
         + (f" It is the model of the owner `{facts.client}`." if facts.client else "")
@@ -179,11 +183,11 @@ def _use(card: CardData) -> list[str]:
     return [
         "## Use",
         f"```sh\npip install {requirements}\npython load.py IMAGE_OR_FOLDER...{usage}\n```",
-        _table(("file", "content"), rows),
+        table(("file", "content"), rows),
         *([FITS[card.fit]] if card.fit else []),
         "The export was made with these versions. Another version of torch may not load `adapter.pt2`.",
         "torch may unpickle parts of `adapter.pt2`, so load it only if you trust its source.",
-        f"Backbone: {_text(_backbone(card))}, fingerprint `{card.facts.backbone_fingerprint}`. "
+        f"Backbone: {text(_backbone(card))}, fingerprint `{card.facts.backbone_fingerprint}`. "
         f"{OTHER_BACKBONES[card.is_cached]}",
     ]
 
@@ -192,19 +196,19 @@ def _data(card: CardData, evaluations: Evaluations, scores: Mapping[str, Score])
     splits: dict[str, Mapping[str, int]] = {name: {} for name in sorted(evaluations.held_out)}
     splits |= {name: {"test": scores[name].images} for name in splits if name in scores}
     rows = [
-        (name, _text(_domain(evaluations, name)), *(split.get(part, "–") for part in ("train", "val", "test")))
+        (name, text(_domain(evaluations, name)), *(split.get(part, "–") for part in ("train", "val", "test")))
         for name, split in (evaluations.clients | splits).items()
     ]
     skipped = sum(card.report.skipped.values())
     classes = [
-        f"Classes: {', '.join(map(_text, card.facts.classes))}.",
-        f"Prompts: {', '.join(map(_code, card.facts.prompts))}.",
+        f"Classes: {', '.join(map(text, card.facts.classes))}.",
+        f"Prompts: {', '.join(map(code, card.facts.prompts))}.",
     ]
     return [
         "## Data",
         *(classes if card.facts.classes else ["The images have captions. None is part of this export."]),
         "The numbers of images are those that the owners reported. Nobody trains on held-out images.",
-        _table(("owner", "domain", "train", "validation", "test"), rows),
+        table(("owner", "domain", "train", "validation", "test"), rows),
         *([f"{skipped} unreadable files were skipped."] if skipped else []),
     ]
 
@@ -227,12 +231,10 @@ def _accuracy(card: CardData, evaluations: Evaluations, scores: Mapping[str, Sco
         f"Version {card.facts.version} on the owners' test images.{group}",
         *filter(None, [ACCURACY.get(card.facts.objective)]),
         *(f"- {name}: {percent(value)}" for name, value in ranking.items()),
-        _table(
-            ("domain", *columns), [(_text(name), *_cells(of_domain)) for name, of_domain in sorted(domains.items())]
-        ),
-        _table(("owner", *columns), [(name, *_cells([score])) for name, score in owners.items()]),
-        "The interval is Wilson's for a binomial share. It covers the random choice of the test images, but not other "
-        "owners, other kinds of images or other seeds of the training.",
+        table(("domain", *columns), [(text(name), *_cells(of_domain)) for name, of_domain in sorted(domains.items())]),
+        table(("owner", *columns), [(name, *_cells([score])) for name, score in owners.items()]),
+        "Each interval is Wilson's, and counts a patient or another group once. It covers the random choice of the "
+        "test images, but not other owners, other kinds of images or other seeds of the training.",
     ]
 
 
@@ -253,7 +255,7 @@ def _personal_accuracy(card: CardData, evaluations: Evaluations) -> Iterator[str
 def _method(card: CardData) -> list[str]:
     method, report = card.facts.method, card.report
     params = ", ".join(f"{k}={v}" for k, v in method.params.items()) or "default"
-    paragraphs = ["## Method", f"`{method.name}`, parameters: {_text(params)}."]
+    paragraphs = ["## Method", f"`{method.name}`, parameters: {text(params)}."]
     paragraphs += _source(plugin_class("quorate.workers.methods", method.name))
     if "adapter" in method.params:
         chosen = method.params["adapter"]
@@ -291,7 +293,7 @@ def _privacy(card: CardData, evaluations: Evaluations) -> Iterator[str]:
     else:
         yield "Image files and their names never left the sites. The run could get from a site:"
     yield "\n".join(f"- {item}" for item in disclosures(experiment))
-    yield f"The updates are those of the method (transforms applied to them: {_text(transforms)}). {sends}".strip()
+    yield f"The updates are those of the method (transforms applied to them: {text(transforms)}). {sends}".strip()
     if sites and re.match(r"0\.[0-3]\.", card.report.code_version):
         yield BEFORE_0_4
     if experiment.get("secure_aggregation"):
@@ -359,33 +361,16 @@ def _scores(evaluations: Evaluations, last: int) -> dict[str, Score]:
         images = int(evaluations.examples.get(owner, 0))
         if 1 <= images <= 2**53:  # a site can report any number
             before = evaluations.zero_shot.get(owner)
-            scores[owner] = Score(images, round(accuracy * images), None if before is None else round(before * images))
+            zero_shot = None if before is None else round(before * images)
+            scores[owner] = Score(images, round(accuracy * images), zero_shot, evaluations.grouped_pairs(last, owner))
     return scores
 
 
 def _cells(scores: Sequence[Score]) -> Iterator[str]:
     images, right = sum(s.images for s in scores), sum(s.right for s in scores)
     zero_shot = [s.zero_shot for s in scores if s.zero_shot is not None]
-    low, high = wilson(right, images)
+    low, high = _grouped_wilson(right / images, images, sum(s.grouped_pairs for s in scores))
     yield str(images)
     yield percent(sum(zero_shot) / images if len(zero_shot) == len(scores) else None)
     yield percent(right / images)
     yield f"{100 * low:.1f} to {percent(high)}"
-
-
-def _table(head: Sequence[str], rows: Iterable[Sequence[object]]) -> str:
-    lines = [head, ["---"] * len(head), *rows]
-    return "\n".join(f"| {' | '.join(map(str, cells))} |" for cells in lines)
-
-
-def _text(words: str) -> str:
-    """Text from elsewhere, escaped so that it is not read as Markdown."""
-    return re.sub(r"([\\`*_{}\[\]<>#|!~&$])", r"\\\1", words)
-
-
-def _code(words: str) -> str:
-    """Text from elsewhere as inline code on one line, also if it contains backquotes."""
-    line = " ".join(words.split())
-    longest = max(map(len, re.findall("`+", line)), default=0)
-    fence, space = "`" * (longest + 1), " " if longest else ""
-    return f"{fence}{space}{line}{space}{fence}"

@@ -4,6 +4,7 @@ from collections.abc import Sequence
 from math import sqrt
 from statistics import NormalDist, fmean, stdev
 
+from quorate.schemas.class_scores import _units
 from quorate.schemas.comparison import Estimate
 
 LEVEL = 0.95
@@ -24,7 +25,7 @@ def mean_interval(values: Sequence[float]) -> Estimate:
     return Estimate(mean=middle, low=middle - half, high=middle + half, seeds=count)
 
 
-def wilson(right: int, of: int, level: float = LEVEL) -> tuple[float, float]:
+def wilson(right: float, of: float, level: float = LEVEL) -> tuple[float, float]:
     """Wilson's score interval of a binomial share as (low, high), 0 to 1; (0, 1) without trials.
 
     Wilson, Probable Inference, the Law of Succession, and Statistical Inference (1927). With p = right / of and z the
@@ -36,3 +37,9 @@ def wilson(right: int, of: int, level: float = LEVEL) -> tuple[float, float]:
     z, p = NormalDist().inv_cdf((1 + level) / 2), right / of
     middle, half = p + z * z / (2 * of), z * sqrt(p * (1 - p) / of + z * z / (4 * of * of))
     return max(0.0, (middle - half) / (1 + z * z / of)), min(1.0, (middle + half) / (1 + z * z / of))
+
+
+def _grouped_wilson(share: float, images: float, grouped_pairs: float) -> tuple[float, float]:
+    """Wilson's interval for a share of images, of which so many pairs belong to one patient or other group."""
+    units = _units(images, grouped_pairs)
+    return wilson(round(share * images) / images * units if images else 0.0, units)

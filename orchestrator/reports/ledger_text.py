@@ -14,6 +14,7 @@ from quorate.schemas.site_records import SentRecord
 
 ACCURACIES = {"accuracy": "test", "validation": "validation", "zero_shot": "zero-shot", "tail": "rare classes"}
 PER_CLASS = ("predictions", "zero_shot_predictions", "personal_predictions", "validation_predictions")
+_COMPARED = {"equal_classes": "balanced alone", "other_owners": "other owners' models", "earlier": "version 0"}
 
 
 @dataclass
@@ -70,6 +71,8 @@ def remarks(summary: RunSummary) -> Iterator[str]:
     """What the table has no room for."""
     if summary.images:
         yield f"{summary.run}: {counted(summary.images, 'image')} went to a black box"
+    if models := summary.sent["own_model"]:
+        yield f"{summary.run}: {counted(models, 'own model')} left for other sites to score"
     if summary.refusal:
         yield f"{summary.run}: refused: {one_line(summary.refusal)}"
 
@@ -78,7 +81,7 @@ def heading(record: SentRecord) -> str:
     """When something left, what it was, and its size and hash."""
     what = {True: "masked update", False: "unmasked update"}[record.masked] if record.what == "update" else record.what
     task = "" if record.version is None else f"v{record.version} {record.kind}"
-    sent = f"{what:<15} {size(record.bytes):>8}  {record.sha256[:12]}"
+    sent = f"{what.replace('_', ' '):<15} {size(record.bytes):>8}  {record.sha256[:12]}"
     return f"{record.time.astimezone():%Y-%m-%d %H:%M:%S}  {task:<14} {sent}"
 
 
@@ -111,6 +114,9 @@ def _scores(result: dict[str, Any]) -> Iterator[str]:
     yield from (f"{shown} {percent(metrics[name])}" for name, shown in ACCURACIES.items() if name in metrics)
     baselines = result.get("baselines", {})
     yield from (f"{name} {percent(baselines[name])}" for name in ("alone", "personal") if name in baselines)
+    for asked, pair in result.get("comparisons", {}).items():
+        if asked in _COMPARED:
+            yield f"{_COMPARED[asked]} {percent(pair['before'])}"
     if any(name in result for name in PER_CLASS):
         yield "counts and scores per class"
     if result.get("failed"):

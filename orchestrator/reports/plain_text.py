@@ -1,5 +1,6 @@
 """Prints a run as text: a line of numbers per version, with names below it where they fit, and the report."""
 
+import re
 import textwrap
 from collections.abc import Iterable, Iterator
 from datetime import datetime
@@ -9,8 +10,8 @@ from rich.console import Console
 from rich.table import Table
 
 from quorate.orchestrator.formatting import ago, counted, listed, percent, plain, print_lines, share, size, table
-from quorate.orchestrator.reports.verdict import points, verdicts
-from quorate.schemas.benefit import Benefit, Gain
+from quorate.orchestrator.reports import _tables
+from quorate.orchestrator.reports.verdict import verdicts
 from quorate.schemas.class_scores import Scores, ranking_scores, weakest_first
 from quorate.schemas.messages import ALL
 from quorate.schemas.objective import ACCURACY
@@ -51,8 +52,7 @@ def print_timeline(timeline: RunTimeline, console: Console) -> None:
     if timeline.report:
         console.print()
         print_report(timeline.report, console)
-        for line in verdicts(timeline.report):
-            print_lines(console, line, wrap=True)
+        _print_sentences(verdicts(timeline.report), console)
 
 
 def print_round(round_: TimelineRound, console: Console, *, status: str = "") -> None:
@@ -80,11 +80,11 @@ def print_round(round_: TimelineRound, console: Console, *, status: str = "") ->
 
 
 def print_summary(report: Report, folder: Path, console: Console) -> None:
-    """Print what a run ends with: one table of the owners, what its figures mean, and how the run ended."""
+    """Print what a run ends with: the owners, the three questions, what the figures mean, and how the run ended."""
     if report.benefit or report.accuracy.mean is not None:
         console.print()
-        console.print(_benefit_table(report.benefit) if report.benefit else _accuracy_table(report.accuracy))
-        console.print()
+        owners = _tables.owners(report, MOST_OWNERS) or _accuracy_rows(report.accuracy)
+        _print_tables([owners, _tables.questions(report) if report.benefit else None], console)
     for line in (*_meaning(report), *_budget(report), _ending(report, f"; {folder}/ holds the result")):
         print_lines(console, line, wrap=True)
 
@@ -92,14 +92,30 @@ def print_summary(report: Report, folder: Path, console: Console) -> None:
 def print_report(report: Report, console: Console) -> None:
     """Print the tables of clients and the figures of the whole run."""
     if report.benefit:
-        console.print(_benefit_table(report.benefit))
-        console.print()
+        _print_tables([*_tables.details(report, MOST_OWNERS), _tables.questions(report)], console)
+    _print_tables(_tables.change(report, MOST_OWNERS), console)
     if report.accuracy.final:
         console.print(_client_table(report))
     for line in _figures(report):
         print_lines(console, line, wrap=True)
     if report.adapter_sha256:
         print_lines(console, f"adapter sha256 {report.adapter_sha256}")
+
+
+def _print_tables(tables: Iterable[_tables.Rows | None], console: Console) -> None:
+    for rows in filter(None, tables):
+        if rows.title:
+            print_lines(console, rows.title, wrap=True)
+        console.print(table(rows.head, [*rows.rows, *([(), rows.total] if rows.total else [])]))
+        console.print()
+
+
+def _print_sentences(sentences: Iterable[str], console: Console) -> None:
+    """Print each on a line. A longer one goes on indented, after its colon or before its figures if that fits."""
+    for sentence in map(plain, sentences):
+        halves = (re.sub(place, "\n  ", sentence, count=1) for place in ("(?<=:) ", r" (?=\([+-])"))
+        fitting = (text for text in (sentence, *halves) if max(map(len, text.split("\n"))) <= console.width)
+        print_lines(console, next(fitting, textwrap.fill(sentence, console.width, subsequent_indent="  ")))
 
 
 def _figures(report: Report) -> Iterator[str]:
@@ -298,30 +314,12 @@ def _client_table(report: Report) -> Table:
     return table(head, rows, title=f"run {report.run}: accuracy in %, updates, share of the weight in %")
 
 
-def _accuracy_table(accuracy: Accuracies) -> Table:
+def _accuracy_rows(accuracy: Accuracies) -> _tables.Rows:
     """The clients with the lowest accuracy, and the mean of all."""
     lowest_first = sorted(accuracy.final, key=lambda name: accuracy.final[name] or 0.0)
     rows = [(name, *_percents(accuracy.zero_shot[name], accuracy.final[name])) for name in lowest_first]
-    return _owner_table(["zero-shot", "final"], rows, ("all", *_percents(*accuracy.change())), "accuracy in %")
-
-
-def _owner_table(head: list[str], rows: list[tuple[str, ...]], last: tuple[str, ...], title: str) -> Table:
-    """The first rows in the order of their names, and a last one below a line."""
-    more = [(f"{len(rows) - MOST_OWNERS:,} more",)] if len(rows) > MOST_OWNERS else []
-    return table(["owner", *head], [*sorted(rows[:MOST_OWNERS]), *more, (), last], title=title)
-
-
-def _benefit_table(benefit: Benefit) -> Table:
-    """The owners that gain least, and the mean of all."""
-    columns = ["zero_shot", "alone", "joint"] + ([] if benefit.mean.personal is None else ["personal"])
-
-    def row(name: str, gain: Gain) -> tuple[str, ...]:
-        return name, *_percents(*(getattr(gain, column) for column in columns)), points(gain)
-
-    rows = [row(name, gain) for name, gain in sorted(benefit.clients.items(), key=lambda item: item[1].gain)]
-    head = [*(column.replace("_", "-") for column in columns), "gain over alone"]
-    title = f"{'balanced ' if benefit.balanced else ''}accuracy in %, 95 % intervals"
-    return _owner_table(head, rows, row("all", benefit.mean), title)
+    total = ("all", *_percents(*accuracy.change()))
+    return _tables.Rows("accuracy in %", ("owner", "zero-shot", "final"), _tables.first_rows(rows, MOST_OWNERS), total)
 
 
 def _percents(*values: float | None) -> Iterator[str]:

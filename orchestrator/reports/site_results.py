@@ -13,7 +13,10 @@ from quorate.workers.governance.kept_results import KeptResults
 from quorate.workers.governance.site_file import site_here
 
 SCORES = ("zero_shot", "alone", "joint", "personal")
-COUNTS = {"predictions", "zero_shot_predictions", "validation_predictions", "personal_predictions", "baselines"}
+COUNTS = {
+    "predictions", "zero_shot_predictions", "validation_predictions", "personal_predictions", "baselines",
+    "comparisons", "class_changes",
+}  # fmt: skip
 
 
 def evaluations_up_to(results: KeptResults, run: str, version: int) -> list[KeptEvaluation]:

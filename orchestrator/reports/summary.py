@@ -5,6 +5,7 @@ from collections.abc import Collection, Iterable
 from typing import Any
 
 from quorate.schemas import events as kinds
+from quorate.schemas._questions import Answers
 from quorate.schemas.errors import RunFailed
 from quorate.schemas.evaluations import Evaluations
 from quorate.schemas.events import AcceptedEvent, AnsweredEvent, AskedEvent, ClosedEvent, Update, of_type
@@ -69,10 +70,13 @@ def privacy(events: Iterable[Event]) -> dict[int, PrivacySpent]:
 
 def scores_at(evaluations: Evaluations, version: int) -> dict[str, Any]:
     """The fields of a report that say how good one version is."""
+    answers = Answers(evaluations, version)
     return {
         "version": version,
         "accuracy": evaluations.report(version),
-        "benefit": evaluations.benefit(version),
+        "benefit": answers.benefit(),
+        "not_compared": answers.why_not_compared(),
+        "change": answers.change(),
         "scores": evaluations.scores(version),
         "classes": evaluations.class_scores(version),
         "confusion": evaluations.confusion(version),

@@ -10,6 +10,7 @@ runs/<run>/journal/<n>-<sha>.jsonl    the events of a commit
 runs/<run>/updates/<task>/...         what workers upload
 runs/<run>/private/<task>/...         private state of simulated clients
 runs/<run>/personal/<task>/...        their models of `evaluate.personal`
+runs/<run>/own_model/<task>/...       models of one client's images, from sites that share them
 runs/<run>/tasks/<task>/...           tasks that are too large for the bus
 runs/<run>/start/<task>.<attempt>     descriptions, the tensors of version 0, and the results of merge tasks
 runs/<run>/final.json                 how the run ended
@@ -123,7 +124,7 @@ def uploads(run: str, kind: str) -> str:
 
 
 def upload(run: str, kind: str, task_id: str, attempt: int, client: str) -> str:
-    """One client's `updates`, `private` or `personal` blob of one attempt."""
+    """One client's `updates`, `private`, `personal` or `own_model` blob of one attempt."""
     return f"{uploads(run, kind)}{task_id}/{attempt}/{client}.safetensors"
 
 

@@ -79,7 +79,8 @@ def test_an_owner_gets_the_personal_model_whose_score_is_reported(rows, method):
         assert row["gain"] == pytest.approx(row["personal"] - row["alone"], abs=1e-6)
         assert not np.allclose(own.predict_proba(files), result.predict_proba(files), atol=0.01)
     assert result.details.benefit.mean.joint == pytest.approx(result.accuracy)
-    assert result.verdicts[-1].startswith("no federation" if method == "local_only" else "joining")
+    assert result.details.benefit.personal.mean.after == pytest.approx(result.personal)
+    assert bool(result.questions[2]["not_asked"]) == (method == "local_only")
 
 
 def test_a_personal_model_is_exported_and_a_damaged_one_is_refused(rows, monkeypatch, capsys):
@@ -89,7 +90,7 @@ def test_a_personal_model_is_exported_and_a_damaged_one_is_refused(rows, monkeyp
     assert command("predict", f"export-{result.name}", file) == expected
     card = Path(f"export-{result.name}/README.md").read_text()
     assert f"personal model has an accuracy of {100 * result.clients[0]['personal']:.1f} %" in card
-    assert "Alone or together" in result.report().read_text() and result.verdicts[-1].startswith("joining")
+    assert "Alone or together" in result.report().read_text() and "the same with personal models" in card
     for model in result.folder.glob("personal/*"):
         model.write_bytes(model.read_bytes()[:-1])
     with pytest.raises(ConfigError, match="missing or damaged"):
@@ -144,7 +145,7 @@ def test_several_labels_have_personal_models_and_thresholds(rows, tmp_path):
 
 def test_only_a_sample_of_many_clients_is_compared_and_none_if_it_is_switched_off(rows, monkeypatch):
     monkeypatch.setattr(client_tasks, "MOST_COMPARED", 1)
-    assert "1 of 2 owners" in quorate.run(experiment()).verdicts[-1]
+    assert "1 of 2 owners" in quorate.run(experiment()).verdicts[-2]
     assert quorate.run(experiment(alone=False)).alone is None
 
 

@@ -379,13 +379,10 @@ def test_the_table_holds_accuracies_ledger_and_share_of_the_weight() -> None:
 def test_a_verdict_that_is_too_long_breaks_before_its_figures(
     capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setenv("COLUMNS", "80")
+    monkeypatch.setenv("COLUMNS", "50")
     gain = Gain(zero_shot=0.5, alone=0.75, joint=0.5, gain=-0.25, margin=0.125)
     print_result(_report(benefit=Benefit(mean=gain, clients={"a": gain, "b": gain})), Path("runs/demo"), as_json=False)
-    assert capsys.readouterr().out.splitlines()[-3:-1] == [
-        "joining did not help:",
-        "  zero-shot 50.0, alone 75.0, federation 50.0 % (-25.0 ± 12.5)",
-    ]
+    assert "\njoining hurt on the owners' own images\n  (-25.0 ± 12.5)\n" in capsys.readouterr().out
 
 
 def test_without_a_comparison_the_summary_has_the_twenty_weakest_clients() -> None:

@@ -1,11 +1,15 @@
 """What a report says about joining, from journals written by hand."""
 
+import io
+
 import pytest
+from rich.console import Console
 
 from quorate.orchestrator.engine import validation
 from quorate.orchestrator.engine.update_checks import unusable_personal_model
 from quorate.orchestrator.reports import plain_text, summary
 from quorate.orchestrator.reports.verdict import verdicts
+from quorate.schemas.benefit import Benefit
 from quorate.schemas.class_scores import Predictions
 from quorate.schemas.messages import BlobRef, ClientResult
 from quorate.schemas.run_records import Candidate, OpenTask, Validation
@@ -18,24 +22,109 @@ def report(*earlier, **owners):
 
 
 def owner(joint, **more):
-    """The federation and the owner alone differ on 17 of 100 images."""
+    """From a worker of 0.7.0. The federation and the owner alone differ on 17 of 100 images."""
     return {"accuracy": joint, "baselines": {"zero_shot": 0.3, "alone": 0.8, "joint": joint, "variance": 17e-4, **more}}
 
 
+def pair(after, before=0.8, differing=17, images=100):
+    return {"before": before, "after": after, "variance": differing / images**2, "cubes": images**-2, "images": images}
+
+
+def answering(joint, personal=None, **others):
+    comparisons = {"own_images": pair(joint), **({"personal": pair(personal)} if personal else {}), **others}
+    return owner(joint, personal=personal) | {"comparisons": comparisons}
+
+
+def started(**experiment):
+    return make_event("started", 0.0, 0, experiment={"name": "r", **experiment})
+
+
+def printed(found):
+    console = Console(file=io.StringIO(), width=80)
+    plain_text.print_report(found, console)
+    plain_text._print_sentences(verdicts(found), console)
+    return console.file.getvalue()
+
+
+def test_each_question_gets_its_own_sentence_from_the_interval_of_the_paired_difference():
+    # Three means share 4 %, so z is 2.475. The margin is 2.475 * sqrt(17 + 17 + 2 * 2 / 2) / 200 = 0.0742.
+    each = answering(0.75, equal_classes=pair(0.72), other_owners=pair(0.88))
+    found = report(ann=each, bob=each)
+    assert list(verdicts(found))[::2] == [
+        "too few images to tell on the owners' own images (-5.0 ± 7.4)",
+        "if rare classes matter, try method logistic with class_weight: balanced",
+    ]
+    assert list(verdicts(found))[1::2] == [
+        "joining hurt with each class counting the same (-8.0 ± 7.4)",
+        "joining helped on the other owners' images (+8.0 ± 7.4)",
+    ]
+    assert found.benefit.mean.margin == found.benefit.own_images.mean.margin
+    assert found.benefit.clients["ann"].margin == found.benefit.own_images.owners["ann"].margin > 0.13
+    assert "3. on the other owners' images 80.0 88.0 +8.0 ± 7.4" in " ".join(printed(found).split())
+
+
+def test_many_images_that_show_no_difference_are_not_called_too_few():
+    each = owner(0.801) | {"comparisons": {"own_images": pair(0.801, differing=100, images=10_000)}}
+    assert next(verdicts(report(ann=each, bob=each))).startswith("next to no difference on the owners' own images")
+
+
+def test_personal_models_do_not_hide_a_joint_model_that_fails_one_owner():
+    found = report(ann=answering(0.1, personal=0.8), bob=answering(0.9, personal=0.9))
+    said = list(verdicts(found))
+    assert said[0].startswith("joining hurt on the owners' own images (-30.0")
+    assert said[1] == "joining hurt on the owners' own images at ann" and "labels disagree" in said[2]
+    assert said[3].startswith("personal models: too few images to tell on the owners' own images (+5.0")
+    assert found.benefit.mean.gain == pytest.approx(0.05)
+    assert max(map(len, printed(found).splitlines())) <= 80
+
+
 @pytest.mark.parametrize(
-    ("joint", "verdict", "gain"),
-    [(0.87, "helped", "+7.0"), (0.85, "brought no clear gain", "+5.0"), (0.79, "did not help", "-1.0")],
+    ("experiment", "facts", "question", "reason"),
+    [
+        ({"evaluate": {"per_class": False}}, {}, "equal_classes", "evaluate.per_class is false"),
+        ({"sites": ["a", "b"]}, {"balanced_withheld": 1}, "equal_classes", "withhold scores per class"),
+        ({"sites": ["a", "b"]}, {}, "other_owners", "share_own_model: true"),
+        ({"sites": ["a", "b"], "secure_aggregation": {"max_value": 8}}, {}, "other_owners", "with masks or privacy"),
+        ({}, {"no_shared_model": 1}, "other_owners", "each owner another model"),
+        ({}, {"alone_overdue": 1}, "equal_classes", "raise rounds.deadline_s"),
+    ],
 )
-def test_the_verdict_follows_the_interval_of_the_paired_difference(joint, verdict, gain):
-    # 1.96 * sqrt(17 + 17 + 2) / 200 = 0.0588
-    line = f"joining {verdict}: zero-shot 30.0, alone 80.0, federation {100 * joint:.1f} % ({gain} ± 5.9)"
-    assert line in plain_text.closing_lines(report(ann=owner(joint), bob=owner(joint))).splitlines()
+def test_a_question_that_was_not_asked_is_shown_with_the_reason(experiment, facts, question, reason):
+    found = report(started(**experiment), ann=answering(0.9) | facts, bob=answering(0.9))
+    assert reason in getattr(found.benefit, question).not_asked
+    assert any(line.startswith("not asked") and reason in line for line in verdicts(found))
 
 
-def test_owners_that_lose_are_named_and_a_personal_model_counts_as_the_federation():
-    found = report(ann=owner(0.5, personal=0.97, commonest=0.7), bob=owner(0.9, personal=0.7, commonest=0.7))
-    assert [line.rpartition(": ")[2] for line in verdicts(found)][:2] == ["bob", "bob"]
-    assert found.benefit.mean.gain == pytest.approx(0.035)
+def test_a_run_without_any_comparison_says_why():
+    found = report(started(evaluate={"alone": False}), ann={"accuracy": 0.5})
+    assert list(verdicts(found)) == ["none of the three questions was asked: evaluate.alone is false"]
+
+
+@pytest.mark.parametrize("is_stored", [False, True], ids=["journal", "report.json"])
+def test_a_run_of_an_earlier_release_shows_its_joint_model_and_says_what_it_lacks(is_stored):
+    found = report(ann=owner(0.5, personal=0.97, commonest=0.7), bob=owner(0.5, personal=0.7, commonest=0.7))
+    if is_stored:
+        kept = found.benefit.model_dump(include={"balanced", "baseline", "mean", "clients", "never_found"})
+        found = found.model_copy(update={"benefit": Benefit.model_validate(kept)})
+    said = "\n".join(verdicts(found))
+    assert "commonest class: bob" in said and "count images, not patients" in said and said.count("not asked") == 2
+    assert (
+        f"{'no interval for the joint model' if is_stored else 'joining hurt'} on the owners' own images (-30.0" in said
+    )
+    assert found.benefit.mean.gain == pytest.approx(0.035) and "personal" in printed(found)
+
+
+def test_a_run_that_starts_from_another_names_the_classes_that_got_worse_or_were_not_tested():
+    described = make_event("described", 1.0, 0, clients={}, held_out=[], classes=["x", "y", "z", "new"])
+    classes = {"0": pair(0.1, 0.9, 40, 50), "1": pair(0.5, 1.0, 2, 4), "3": pair(1.0, 0.0, 46, 46), "9": pair(0.5)}
+    facts = {"accuracy": 0.6, "comparisons": {"earlier": pair(0.6, 0.5, 86)}, "class_changes": classes}
+    found = report(started(start_from="old", evaluate={"alone": False}), described, ann=facts)
+    assert list(verdicts(found))[1:] == [
+        "against the earlier model: too few images to tell, 50.0 to 60.0 % (+10.0 ± 19.3, 1 of 2 owners)",
+        "1 class got worse: x (90 to 10 %)",
+        "much lower, but with too few images to tell: y (100 to 50 %)",
+        "1 class had no test image, and may be forgotten: z",
+    ]
 
 
 def test_a_model_that_always_names_one_class_is_exposed():
@@ -46,7 +135,7 @@ def test_a_model_that_always_names_one_class_is_exposed():
 
 
 def test_an_owner_without_time_for_its_own_model_is_reported():
-    found = report(ann=owner(0.9), bob={"accuracy": 0.5, "alone_overdue": 1})
+    found = report(ann=answering(0.9), bob={"accuracy": 0.5, "alone_overdue": 1})
     assert "1 of 2 owners" in next(verdicts(found)) and "rounds.deadline_s" in found.warnings[0]
 
 

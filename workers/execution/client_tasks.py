@@ -11,7 +11,6 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
 from pathlib import Path
-from random import Random
 from typing import TypeVar
 
 import structlog
@@ -19,21 +18,21 @@ import torch
 from torch import nn
 
 from quorate.schemas.errors import BlobCorrupt, BlobMissing, CodecError, ConfigError, DataError, Refused
-from quorate.schemas.messages import BlobRef, ClientResult, ClientSlot, Task
+from quorate.schemas.messages import _EARLIER, BlobRef, ClientResult, ClientSlot, Task
 from quorate.schemas.privacy import Enrolment
 from quorate.workers.data.images import Indices
 from quorate.workers.data.lazy_images import images_used
 from quorate.workers.data.owners import Owner, Owners
 from quorate.workers.device import CPU
+from quorate.workers.execution._pairing import units_in_test
+from quorate.workers.execution._questions import Questions
 from quorate.workers.execution.blob_client import BlobClient
-from quorate.workers.execution.evaluation import Evaluation, Scored, compare, pooled
+from quorate.workers.execution.evaluation import Evaluation, Scored, pooled
 from quorate.workers.execution.failures import failure_code, is_timeout, public_message, redact_urls
 from quorate.workers.execution.private_state import PrivateStore
 from quorate.workers.execution.resources import Resources, concatenate, select
 from quorate.workers.method import Client, Examples, Method, Update
 from quorate.workers.methods._visitors import OnEmbedding, visitors_model
-from quorate.workers.own_model import OutOfTime
-from quorate.workers.personal_model import folder_name
 from quorate.workers.pipeline import (
     Codec,
     Label,
@@ -50,7 +49,7 @@ from quorate.workers.privacy.protected_update import Protect
 from quorate.workers.privacy.units import training_groups, training_hash, without_scores
 from quorate.workers.readout import Cosine
 from quorate.workers.setting import Setting
-from quorate.workers.tensors import Tensors, generator, on_device
+from quorate.workers.tensors import Tensors, generator, on_device, unpack
 from quorate.workers.training import logits_of, one_thread
 from quorate.workers.update_stack import Row, read_labels, write_stack
 
@@ -59,7 +58,7 @@ BATCH, BATCH_OF = 64, {"cuda": 512}
 faster with 512 clients together than with 64 or 4,096 (`python -m benchmarks details`)."""
 
 MOST_COMPARED = 100
-"""Of a task with more clients, only a sample fits a model alone, unless all need it for their personal models."""
+"""Of a task with more clients, only a sample answers the three questions. All get their personal models."""
 
 T = TypeVar("T")
 log = structlog.get_logger()
@@ -135,8 +134,7 @@ class ClientTask:
         with one_thread():
             if first := next(iter(clients), None):
                 results[first] = pooled(results[first], list(clients.values()), self.setting.experiment.evaluate)
-            for slot in self._to_compare(clients):
-                results[slot.client] = self._compare(slot, results[slot.client], clients[slot.client])
+            self._compare(clients, results)
         self.keep(list(results.values()))
         yield from map(without_scores, results.values()) if self._protects_units else results.values()
 
@@ -250,10 +248,14 @@ class ClientTask:
         model = self._personal(own) if own else self._shared_model
         if self.setting.statistics and slot.client in self._owners.held_out:
             model = visitors_model(self.method, self.setting, self.task.group, self.incoming)
-        queries = getattr(model, "queries", None)  # of a black box
+        first = self._earlier_model if slot.client in self._owners.clients else None
+        boxes = [box for box in (model, first) if box is not None and hasattr(box, "queries")]
+        queries = sum(box.queries for box in boxes)
         test, val = (self._score(model, examples, part) for part in (owner.parts.test, owner.parts.val))
-        if queries is not None:
-            metrics["queries"] = float(model.queries - queries)
+        test = replace(test, units=units_in_test(owner))
+        earlier = None if first is None else self._score(first, examples, owner.parts.test)
+        if boxes:
+            metrics["queries"] = float(sum(box.queries for box in boxes) - queries)
         encodes += images_used(examples.x)
         before = None
         if self._measures_zero_shot:
@@ -261,10 +263,10 @@ class ClientTask:
             encodes += more
             zero_shot = OnEmbedding(Cosine(self.setting.texts, self.setting.scale), self.setting.dim)
             before = self._score(zero_shot, features, owner.parts.test)
-        found = Evaluation(owner, examples.y[torch.from_numpy(owner.parts.train)], val, test, before)
+        found = Evaluation(owner, examples.y[torch.from_numpy(owner.parts.train)], val, test, before, earlier)
         counted = self.setting.experiment.evaluate.per_class
         result = ClientResult(
-            client=slot.client, metrics=_finite(found.metrics()) | metrics, encodes=encodes,
+            client=slot.client, metrics=_finite(found.metrics()) | metrics, encodes=encodes, comparisons=found.change(),
             predictions=test.predictions if counted else None,
             zero_shot_predictions=before.predictions if counted and before else None,
         )  # fmt: skip
@@ -275,28 +277,15 @@ class ClientTask:
         chosen = select(examples, part)
         return Scored(logits_of(model, chosen.to(self.device)).cpu(), chosen.y)
 
-    def _to_compare(self, clients: dict[str, Evaluation]) -> list[ClientSlot]:
-        """The clients that fit a model of their own in this task."""
+    def _compare(self, clients: dict[str, Evaluation], results: dict[str, ClientResult]) -> None:
+        """Add to the results what the verdict needs, and the personal models."""
         spec = self.setting.experiment.evaluate
-        if not (self._may_be_last and (spec.alone or spec.personal)):
-            return []
-        slots = [slot for slot in self.task.clients if slot.client in clients and len(clients[slot.client].train)]
-        if spec.personal or len(slots) <= MOST_COMPARED:
-            return slots
-        return Random(self.task.seed).sample(slots, MOST_COMPARED)
-
-    def _compare(self, slot: ClientSlot, result: ClientResult, found: Evaluation) -> ClientResult:
-        """The result with the baselines and the personal model, unless they would make the whole task overdue."""
-        features, _ = self.resources.examples(self.setting, found.owner)
-        until = math.inf if self.blobs.files else self.blobs.retry_until  # a run in one process has a virtual clock
-        try:
-            compared = compare(found, features, self.setting, cached=self.method.traits.cached, until=until)
-        except OutOfTime:
-            return result.model_copy(update={"metrics": result.metrics | {"alone_overdue": 1.0}})
-        apart = slot.model_copy(update={"client": folder_name(slot.client, self.task.base)})
-        personal = self.private.write(self.task.run, apart, compared.personal)
-        more = {"baselines": compared.baselines, "personal_predictions": compared.predictions, "private": personal}
-        return result.model_copy(update=more)
+        questions = Questions(
+            self.task, self.setting, self.method, self.resources, self.private, self.blobs, clients, results
+        )
+        if self._may_be_last and (spec.alone or spec.personal):
+            questions.ask(MOST_COMPARED)
+        questions.lend()
 
     @property
     def _may_be_last(self) -> bool:
@@ -346,6 +335,14 @@ class ClientTask:
     def _shared_model(self) -> nn.Module:
         """The model of all clients without private state, built once even for ten thousand of them."""
         return self._personal({})
+
+    @cached_property
+    def _earlier_model(self) -> nn.Module | None:
+        """Version 0, if the run may end here and has started from another one."""
+        if not (self._may_be_last and _EARLIER in self.task.inputs):
+            return None
+        tensors = on_device(unpack(self.blobs.get(self.task.inputs[_EARLIER])), self.device)
+        return self.method.personal(self.setting, self.task.group, tensors, {})
 
     def _personal(self, private: Tensors) -> nn.Module:
         return self.method.personal(self.setting, self.task.group, self.incoming, private)

@@ -114,7 +114,7 @@ def version_mismatch(error: BaseException, sender: str | None) -> ConfigError | 
     invalid = [e for e in _causes(error) if isinstance(e, ValidationError) and e.title in models]
     if not any(error["type"] in ("extra_forbidden", "literal_error") for e in invalid for error in e.errors()):
         return None
-    run = f"Quorate {sender}" if sender and sender != __version__ else "another version of Quorate"
+    run = f"Quorate {sender}" if sender and sender.partition("+")[0] != __version__ else "another version of Quorate"
     return ConfigError(
         f"the run uses {run}, but this worker uses {__version__}", hint="install the same version on both machines"
     )

@@ -23,7 +23,7 @@ from quorate.workers.governance.ledger import Ledger
 if TYPE_CHECKING:
     from quorate.workers.data.owners import Owner
 
-UPLOADS: dict[str, Sent] = {"describe": "description", "init": "model"}
+UPLOADS: dict[str, Sent] = {"describe": "description", "init": "model", "evaluate": "own_model"}
 """What a task uploads, by its kind, unless it is an update."""
 
 MASKED_TENSORS = {"masked", "sealed_seed"}
@@ -71,6 +71,8 @@ class Gate:
     def upload(self, key: str, data: bytes) -> None:
         """Record a blob that is about to be uploaded. The first update of a run takes its epsilon. Raises Refused."""
         experiment, what = self._experiment, UPLOADS.get(self._facts["kind"], "update")
+        if what == "own_model" and (experiment.is_protected or not self.site.policy.share_own_model):
+            raise Refused("this site does not send its own model")
         if what != "update":
             self._record(what, key, data, content=json.loads(data) if what == "description" else {})
             return

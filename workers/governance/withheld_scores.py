@@ -6,7 +6,7 @@ Nothing is rounded, and no single cell is left out: the other figures would then
 from collections.abc import Iterator
 from typing import Any
 
-from quorate.schemas.class_scores import Predictions
+from quorate.schemas.class_scores import Predictions, _by_number, _units
 from quorate.schemas.messages import ClientResult
 from quorate.schemas.policy import Policy
 
@@ -30,11 +30,28 @@ def allowed_part(result: ClientResult, policy: Policy) -> ClientResult:
         baselines = result.baselines and result.baselines.model_copy(update={"commonest": None})
         changes = dict.fromkeys(counted) | {"baselines": baselines}
         metrics[WITHHELD] = 1.0
+    return _with_allowed_comparisons(result.model_copy(update=changes | {"metrics": metrics}), policy)
+
+
+def _with_allowed_comparisons(result: ClientResult, policy: Policy) -> ClientResult:
+    """Without the comparisons by class: beside an accuracy, a balanced one can give the cells of a matrix away.
+
+    Every interval shows about how many groups there are. If these are too few, all images count as one group.
+    """
+    comparisons = {asked: pair for asked, pair in result.comparisons.items() if asked != "equal_classes"}
+    metrics = result.metrics | ({"balanced_withheld": 1.0} if "equal_classes" in result.comparisons else {})
+    changes: dict[str, Any] = {"comparisons": comparisons, "class_changes": {}}
+    images, pairs = metrics.get("examples", 0.0), metrics.get("grouped_pairs", 0.0)
+    if pairs and policy.is_too_few(_units(images, pairs)):
+        metrics |= {"grouped_pairs": images * (images - 1) / 2, "comparisons_withheld": 1.0}
+        changes |= {"comparisons": {}, "baselines": None}
     return result.model_copy(update=changes | {"metrics": metrics})
 
 
-def _cells(predictions: Predictions) -> Iterator[int]:
-    """The cells of the confusion matrix, or of that of each label."""
+def _cells(predictions: Predictions) -> Iterator[float]:
+    """The cells of the confusion matrix, or of that of each label, and the groups of each class."""
+    for scores in _by_number({c: str(c) for c in predictions.grouped_pairs}, [predictions]):
+        yield _units(scores.images, scores.grouped_pairs)
     yield from (count for *_, count in predictions.cells)
     for label in predictions.labels.values():
         missed, wrong = label.images - label.right, label.taken - label.right

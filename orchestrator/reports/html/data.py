@@ -8,7 +8,7 @@ from statistics import fmean
 from typing import Any
 
 from quorate.orchestrator.reports import summary
-from quorate.orchestrator.reports.confidence_intervals import wilson
+from quorate.orchestrator.reports.confidence_intervals import _grouped_wilson
 from quorate.schemas.class_scores import Cell, ClassScores, Scores
 from quorate.schemas.evaluations import Evaluation, Evaluations
 from quorate.schemas.events import AskedEvent, ClosedEvent, Problem, facts_of, of_type
@@ -120,7 +120,7 @@ def page_data(timeline: RunTimeline, events: Sequence[Event]) -> PageData:
         confusion=evaluations.confusion(latest or 0),
         scores=evaluations.scores(latest or 0),
         zero_shot_scores=evaluations.zero_shot_scores(latest or 0),
-        clients=tuple(_clients(events, totals, accuracy)),
+        clients=tuple(_clients(events, totals, accuracy, latest or 0)),
         curves=curves(lambda v: v.clients),
         domains=curves(lambda v: v.domains),
         held_out=curves(lambda v: v.held_out),
@@ -166,7 +166,7 @@ def _times(events: Sequence[Event]) -> dict[int, float]:
     return {0: first_asked - started, **{e.version: e.at - started for e in events if e.event == "closed"}}
 
 
-def _clients(events: Sequence[Event], totals: Totals, accuracy: Accuracies) -> Iterator[Client]:
+def _clients(events: Sequence[Event], totals: Totals, accuracy: Accuracies, version: int) -> Iterator[Client]:
     ledger, evaluations = summary.ledger(events, totals), totals.evaluations
     images = {client: split.get("train", 0) for client, split in evaluations.clients.items()}
     all_images, all_weight = sum(images.values()), sum(s.weight for s in ledger.values())
@@ -185,12 +185,14 @@ def _clients(events: Sequence[Event], totals: Totals, accuracy: Accuracies) -> I
             without=without[name],
             zero_shot=accuracy.zero_shot[name],
             final=accuracy.final[name],
-            interval=_interval(accuracy.final[name], evaluations.examples.get(name)),
+            interval=_interval(
+                accuracy.final[name], evaluations.examples.get(name), evaluations.grouped_pairs(version, name)
+            ),
         )
 
 
-def _interval(accuracy: float | None, images: float | None) -> tuple[float, float] | None:
-    return wilson(round(accuracy * images), round(images)) if accuracy is not None and images else None
+def _interval(accuracy: float | None, images: float | None, grouped_pairs: float) -> tuple[float, float] | None:
+    return _grouped_wilson(accuracy, images, grouped_pairs) if accuracy is not None and images else None
 
 
 def _traffic(events: Sequence[Event]) -> tuple[Totals, tuple[int, ...], tuple[int, ...]]:

@@ -13,17 +13,18 @@ from jinja2 import Environment, PackageLoader, StrictUndefined, Template
 from markupsafe import Markup
 
 from quorate.orchestrator import formatting
-from quorate.orchestrator.reports.confidence_intervals import wilson
+from quorate.orchestrator.reports import _tables, verdict
+from quorate.orchestrator.reports.confidence_intervals import _grouped_wilson
 from quorate.orchestrator.reports.html.charts import charts
 from quorate.orchestrator.reports.html.confusion import matrix, taken_for
 from quorate.orchestrator.reports.html.data import PageData
 from quorate.orchestrator.reports.html.pictures import Picture
 from quorate.orchestrator.reports.plain_text import round_notes
-from quorate.orchestrator.reports.verdict import points, verdicts
 from quorate.schemas.class_scores import ranking_scores, weakest_first
 from quorate.schemas.events import StartedEvent
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.objective import ACCURACY
+from quorate.schemas.report import Report
 
 ROWS = 200
 """The most clients or versions in a table."""
@@ -42,7 +43,7 @@ def template(name: str) -> Template:
         trim_blocks=True, lstrip_blocks=True,
     )  # fmt: skip
     environment.filters |= {name: getattr(formatting, name) for name in ("percent", "plain", "share", "size")}
-    environment.filters |= {"seconds": _seconds, "moment": _moment, "points": points}
+    environment.filters |= {"seconds": _seconds, "moment": _moment, "points": verdict.points}
     return environment.get_template(name)
 
 
@@ -63,14 +64,25 @@ def render(data: PageData, pictures: Sequence[Picture] = ()) -> str:
         clients=sorted(data.clients, key=lambda c: (-abs((c.weight or 0) - (c.data or 0)), c.name))[:ROWS],
         rounds=[(r, round_notes(r.model_copy(update={"counted": ()}), NOTE_LENGTH)) for r in rounds],
         scores=_scores(data),
-        verdicts=list(verdicts(data.timeline.report)) if data.timeline.report else [],
-        most_rows=ROWS,
+        verdict=_verdict(data.timeline.report) if data.timeline.report else None,
         meaning=ACCURACY.get(experiment.get("objective"), ""),
         matrix=matrix(data.classes, data.confusion) if data.confusion else None,
         taken_for=taken_for(data.classes, data.confusion),
-        classes=[(c, wilson(round((c.recall or 0.0) * c.images), c.images)) for c in classes],
+        classes=[(c, _grouped_wilson(c.recall or 0.0, c.images, c.grouped_pairs)) for c in classes],
         first_classes=CLASSES,
     )
+
+
+def _verdict(report: Report) -> dict[str, Any]:
+    return {
+        "failures": list(verdict._failures(report)),
+        "joining": list(verdict._joining(report)),
+        "questions": _tables.questions(report),
+        "meaning": _tables.MEANING,
+        "owners": list(_tables.details(report, ROWS)),
+        "change": list(verdict._change(report)),
+        "changes": list(_tables.change(report, ROWS)),
+    }
 
 
 def _scores(data: PageData) -> Iterator[tuple[str, float | None, float | None]]:

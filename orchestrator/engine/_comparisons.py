@@ -1,0 +1,43 @@
+"""What an evaluation needs for the verdict, beside the model: other sites' own models, and version 0.
+
+An owner's own model does not depend on the run. So a site that allows it sends one with its first evaluation, and later
+evaluations bring it to the other sites. That takes no further task. The pool has all its clients' models at hand.
+"""
+
+from collections.abc import Mapping, Sequence
+from random import Random
+
+from quorate.orchestrator.engine.run_state import RunState
+from quorate.orchestrator.storage import keys, personal_models
+from quorate.schemas.base import derive
+from quorate.schemas.experiment import Experiment
+from quorate.schemas.messages import _EARLIER, _MOST_VISITING, _OWN_MODEL, ALL, BlobRef, ClientResult
+from quorate.schemas.run_records import OpenTask
+
+
+def with_models(task: OpenTask, state: RunState, experiment: Experiment, first: Mapping[str, BlobRef]) -> OpenTask:
+    """The task with the models to compare with. first: those of version 0 by group, if the run starts from another."""
+    earlier = first.get(task.group) or first.get(ALL)
+    inputs = {_EARLIER: earlier} if earlier else {}
+    lenders: list[str] = []
+    is_compared = experiment.evaluate.alone or experiment.evaluate.personal
+    if task.site and is_compared and not experiment.is_protected:
+        if state.own_models.keys().isdisjoint(task.clients):
+            trained = [client for client in task.clients if client in state.roster.sites]
+            lenders = [] if state.has_last_version() else _sample(trained, experiment.seed)
+        else:  # only a site that has sent a model gets those of others
+            owners = [client for client in state.own_models if state.group_of(client) == task.group]
+            inputs |= {f"{_OWN_MODEL}/{owner}": state.own_models[owner] for owner in _sample(owners, experiment.seed)}
+    return task.model_copy(update={"inputs": inputs, "lenders": tuple(lenders)})
+
+
+def unusable_own_model(result: ClientResult, task: OpenTask, run: str) -> str:
+    """Why the own model of an evaluation must not go to other sites; empty if it may, or if there is none."""
+    model = result.own_model
+    if model and not (result.client in task.lenders and keys.is_upload(model, run, _OWN_MODEL, task, result.client)):
+        return "the own model is not under a key that was granted"
+    return "the own model is too large" if model and model.size > personal_models.LARGEST else ""
+
+
+def _sample(clients: Sequence[str], seed: int) -> list[str]:
+    return sorted(Random(derive(seed, "own models")).sample(sorted(clients), min(len(clients), _MOST_VISITING)))

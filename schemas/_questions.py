@@ -1,0 +1,162 @@
+"""Answers the questions of the verdict from what the owners have reported of one version."""
+
+from collections import defaultdict
+from collections.abc import Mapping
+from functools import cached_property
+from typing import TYPE_CHECKING, Any
+
+from quorate.schemas._paired import RISK_OF_DETAILS, RISK_OF_MEANS, Asked, Paired, difference, quantile
+from quorate.schemas.benefit import BASELINES, Baselines, Benefit, Change, Gain, Question, gains
+from quorate.schemas.class_scores import Predictions, class_scores
+
+if TYPE_CHECKING:
+    from quorate.schemas.evaluations import Evaluations
+
+UNREPORTED = "no owner has reported it for this version"
+EARLIER_RELEASE = "the workers were of an earlier release"
+SCORES_KEPT = "with this privacy, the sites keep their scores"
+NO_TIME = "the owners had no time for it; raise rounds.deadline_s"
+
+
+class Answers:
+    """All comparisons at a version. They share the risk of 5 %, so each interval depends on how many there are."""
+
+    def __init__(self, evaluations: "Evaluations", version: int) -> None:
+        self.evaluations, self.version = evaluations, version
+        self.experiment, self.spec = evaluations.experiment, evaluations.spec
+        self.is_balanced = evaluations.score != "accuracy"
+        self.baselines = {owner: Baselines.model_validate(b) for owner, b in self._reported("baselines").items()}
+
+    def benefit(self) -> Benefit | None:
+        """The federation against each owner alone; None if nobody has compared them."""
+        if not self.baselines:
+            return None
+        evaluations = self.evaluations
+        personal = self._question("personal") if "personal" in self._pairs else None
+        gained = personal or self._question(self._first)
+        overall, clients = gains(self.baselines, evaluations.examples)
+        predictions = [Predictions.model_validate(p) for p in self._reported("personal_predictions").values()]
+        return Benefit(
+            baseline=evaluations.method if evaluations.method in BASELINES else "",
+            balanced=self.is_balanced,
+            mean=_with_margin(overall, gained.mean.margin if gained.mean else None),
+            clients={
+                name: _with_margin(gain, gained.owners[name].margin if name in gained.owners else None)
+                for name, gain in clients.items()
+            },
+            never_found=tuple(
+                c.name for c in class_scores(evaluations.classes, predictions) if c.images and not c.recall
+            ),
+            own_images=self._question("own_images"),
+            equal_classes=self._question("equal_classes"),
+            other_owners=self._question("other_owners"),
+            personal=personal,
+            counts_images=bool(self._of_earlier_releases),
+        )
+
+    def change(self) -> Change | None:
+        """This version against version 0; None unless the run has started from another one."""
+        if not (self.experiment.get("start_from") and self.version):
+            return None
+        names, z = self.evaluations.classes, self._z_of_details
+        classes = {names[c]: difference(parts, z, by_images=True) for c, parts in sorted(self._classes.items())}
+        untested = tuple(name for name in names if name not in classes) if classes else ()
+        return Change(**dict(self._question("earlier")), classes=classes, untested=untested)
+
+    def why_not_compared(self) -> str:
+        """Why none of the three questions was asked; empty if one was, or if the experiment is unknown."""
+        if self.baselines or not self.experiment:
+            return ""
+        reasons = {
+            SCORES_KEPT: self.evaluations.keeps_scores,
+            "captions have no classes for a model alone": self.experiment.get("objective") == "captions",
+            "evaluate.alone is false": not (self.spec.get("alone", True) or self.spec.get("personal")),
+            "evaluate.final is false": not self.spec.get("final", True),
+            NO_TIME: self._reported("alone_overdue"),
+        }
+        return _first_true(reasons)
+
+    def _question(self, asked: Asked) -> Question:
+        pairs = self._pairs.get(asked)
+        if not pairs:
+            return Question(not_asked=self._why_not(asked))
+        mean = difference(list(pairs.values()), quantile(RISK_OF_MEANS, len(self._pairs)))
+        owners = {name: difference([pair], self._z_of_details) for name, pair in pairs.items()}
+        models = max(pair.models for pair in pairs.values())
+        return Question(mean=mean, owners=owners if len(pairs) > 1 else dict.fromkeys(pairs, mean), models=models)
+
+    def _why_not(self, asked: Asked) -> str:
+        experiment, is_new = self.experiment, len(self._of_earlier_releases) < len(self.baselines)
+        reasons: dict[str, object] = {SCORES_KEPT: self.evaluations.keeps_scores}
+        reasons[EARLIER_RELEASE] = self.baselines and not is_new
+        if asked == "equal_classes":
+            reasons["evaluate.per_class is false"] = not self.spec.get("per_class", True)
+            reasons["the sites' policies withhold scores per class"] = self._reported("balanced_withheld")
+        if asked == "other_owners":
+            is_protected = experiment.get("privacy") or experiment.get("secure_aggregation")
+            reasons["there is only one owner"] = (
+                max(len(self.evaluations.clients), len(experiment.get("sites") or ())) < 2
+            )
+            reasons["this method gives each owner another model"] = self._reported("no_shared_model")
+            reasons["with masks or privacy, no site sends its own model"] = experiment.get("sites") and is_protected
+            reasons["it needs sites whose policy has share_own_model: true"] = experiment.get("sites")
+        reasons[NO_TIME] = self._reported("alone_overdue")
+        reasons["no two owners have the same joint model"] = asked == "other_owners"
+        return _first_true(reasons)
+
+    @property
+    def _first(self) -> Asked:
+        """The question that `Baselines` and personal models are about."""
+        return "equal_classes" if self.is_balanced else "own_images"
+
+    @cached_property
+    def _pairs(self) -> dict[Asked, dict[str, Paired]]:
+        """By question and owner. A question that nobody has answered is missing."""
+        answers: dict[str, Mapping[Asked, Any]] = self._reported("comparisons")
+        answers |= {owner: self._from_baselines(owner) for owner in self._of_earlier_releases}
+        pairs = defaultdict[Asked, dict[str, Paired]](dict)
+        for owner, answered in sorted(answers.items()):
+            for asked, pair in answered.items():
+                pairs[asked][owner] = Paired.model_validate(pair)
+        return dict(pairs)
+
+    @cached_property
+    def _classes(self) -> dict[int, list[Paired]]:
+        """Version 0 and this one on the images of each class, as each task has reported them."""
+        classes = defaultdict[int, list[Paired]](list)
+        for _, changes in sorted(self._reported("class_changes").items()):
+            for number, pair in changes.items():
+                classes[int(number)].append(Paired.model_validate(pair))
+        return {number: parts for number, parts in classes.items() if number < len(self.evaluations.classes)}
+
+    @cached_property
+    def _z_of_details(self) -> float:
+        return quantile(RISK_OF_DETAILS, sum(map(len, self._pairs.values())) + len(self._classes))
+
+    @cached_property
+    def _of_earlier_releases(self) -> set[str]:
+        return self.baselines.keys() - self._reported("comparisons").keys()
+
+    def _from_baselines(self, owner: str) -> dict[Asked, Paired]:
+        """What a worker of an earlier release has measured. It takes each image for a unit.
+
+        With a personal model it reports no variance for the joint one, so that gets the largest that is possible.
+        """
+        own, images = self.baselines[owner], int(min(max(1.0, self.evaluations.examples.get(owner, 0)), 2**53))
+        pair = Paired(before=own.alone, after=own.federation, variance=own.variance, cubes=images**-2, images=images)
+        if own.personal is None:
+            return {self._first: pair}
+        differing = min(own.alone + own.joint, 2 - own.alone - own.joint)
+        joint = pair.model_copy(update={"after": own.joint, "variance": differing / images})
+        return {self._first: joint, "personal": pair}
+
+    def _reported(self, fact: str) -> dict[str, Any]:
+        return self.evaluations.reported(self.version, fact)
+
+
+def _with_margin(gain: Gain, margin: float | None) -> Gain:
+    return gain if margin is None else gain.model_copy(update={"margin": margin})
+
+
+def _first_true(reasons: Mapping[str, object]) -> str:
+    return next((reason for reason, is_true in reasons.items() if is_true), UNREPORTED)

@@ -1,0 +1,41 @@
+"""How an owner's own model travels between sites that allow it: as a blob with the tensors of a linear head."""
+
+import structlog
+import torch
+
+from quorate.schemas.errors import BlobCorrupt, BlobMissing, CodecError, ConnectionTooSlow
+from quorate.schemas.messages import BlobRef, Ref, UploadTarget
+from quorate.workers.execution.blob_client import BlobClient
+from quorate.workers.own_model import Head
+from quorate.workers.tensors import is_finite, pack, unpack
+
+HEADER = 4096
+"""Bytes that a blob may have beside its numbers."""
+
+log = structlog.get_logger()
+
+
+def send(head: Head, target: UploadTarget, blobs: BlobClient) -> BlobRef | None:
+    """Upload a model; None if the connection is too slow for it. Raises BlobError, Refused."""
+    try:
+        return blobs.upload(target, pack({"weight": head.weight, "bias": head.bias}))[0]
+    except ConnectionTooSlow as e:
+        log.warning("own model is not sent", error=e.message)
+        return None
+
+
+def receive(ref: Ref, classes: int, width: int, blobs: BlobClient) -> Head | None:
+    """Another owner's model for so many classes and features; None if it is no such model. Raises BlobError."""
+    try:
+        if ref.blob.size > 4 * classes * (width + 1) + HEADER:
+            raise CodecError("it is too large")
+        tensors = unpack(blobs.get(ref))
+        form = {"weight": ((classes, width), torch.float32), "bias": ((classes,), torch.float32)}
+        if {name: (t.shape, t.dtype) for name, t in tensors.items()} != form or not all(
+            map(is_finite, tensors.values())
+        ):
+            raise CodecError("it is not a linear head for this run")
+    except (BlobMissing, BlobCorrupt, CodecError, ConnectionTooSlow) as e:
+        log.warning("another owner's model is left out", key=ref.blob.key, error=e.message)
+        return None
+    return Head(weight=tensors["weight"], bias=tensors["bias"])

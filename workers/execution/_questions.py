@@ -1,0 +1,166 @@
+"""Asks the three questions of the verdict for the clients of one evaluation task. Everything here is on the CPU.
+
+Each question scores the joint model and a model without the federation on the same test images. That model is the
+owner's own, the owner's own with all classes counting the same, or those of the other owners.
+"""
+
+import math
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field
+from random import Random
+
+import torch
+
+from quorate.schemas._paired import Asked, Paired
+from quorate.schemas.messages import _MOST_VISITING, _OWN_MODEL, ClientResult, ClientSlot, Task
+from quorate.workers.execution import _own_models
+from quorate.workers.execution._pairing import paired
+from quorate.workers.execution.blob_client import BlobClient
+from quorate.workers.execution.evaluation import Evaluation, _fit_own, _right_by, _with_own, compare
+from quorate.workers.execution.private_state import PrivateStore
+from quorate.workers.execution.resources import Resources, select
+from quorate.workers.method import Examples, Method
+from quorate.workers.own_model import Head, OutOfTime
+from quorate.workers.personal_model import folder_name
+from quorate.workers.setting import Setting
+
+
+@dataclass(frozen=True)
+class Questions:
+    """Adds the answers to `results`, as far as they do not make the whole task overdue.
+
+    clients: those that train. visitors: by owner, the own models that are scored on the other owners' images. These
+    are the balanced ones, because an owner's mix of classes would mislead its model elsewhere.
+    """
+
+    task: Task
+    setting: Setting
+    method: Method
+    resources: Resources
+    private: PrivateStore
+    blobs: BlobClient
+    clients: Mapping[str, Evaluation]
+    results: dict[str, ClientResult]
+    visitors: dict[str, Head] = field(default_factory=dict)
+
+    def ask(self, most: int) -> None:
+        """Ask a sample of at most so many clients. All make a personal model, and do that first, if they need one."""
+        everyone = self._trained
+        sample = self._sample(everyone, most)
+        travelling = {slot.client for slot in self._sample(sample, _MOST_VISITING) if not self.resources.site}
+        for slot in everyone if self.setting.experiment.evaluate.personal else sample:
+            self._ask_first(slot, travels=slot.client in travelling)
+        for slot in sample:
+            self._ask_second(slot.client, travels=slot.client in travelling)
+        hosts = [slot.client for slot in sample if self.results[slot.client].baselines]
+        if hosts and self._may_share:
+            self._receive(hosts[0])
+        for client in hosts:
+            self._ask_third(client)
+
+    def lend(self) -> None:
+        """Upload the own models that the run asks for, if this is a site that allows it."""
+        for slot in self._trained if self._may_share else ():
+            if target := slot.outputs.get(_OWN_MODEL):
+                with suppress(OutOfTime):
+                    sent = _own_models.send(self._fit(slot.client, balanced=True), target, self.blobs)
+                    self._update(slot.client, own_model=sent)
+
+    def _ask_first(self, slot: ClientSlot, *, travels: bool) -> None:
+        """The question that `evaluate.score` names, with the baselines and the personal model."""
+        client, cached = slot.client, self.method.traits.cached
+        try:
+            found = compare(
+                self.clients[client], self._features(client), self.setting, cached=cached, until=self._until
+            )
+        except OutOfTime:
+            self._note(client, "alone_overdue")
+            return
+        apart = slot.model_copy(update={"client": folder_name(client, self.task.base)})
+        personal = self.private.write(self.task.run, apart, found.personal)
+        self._update(client, baselines=found.baselines, personal_predictions=found.predictions, private=personal)
+        self._answer(client, found.pairs)
+        if travels and self._is_balanced and found.head:
+            self.visitors[client] = found.head
+
+    def _ask_second(self, client: str, *, travels: bool) -> None:
+        """The other one of the first two questions. A balanced accuracy is a score per class."""
+        balanced, found = not self._is_balanced, self.clients[client]
+        is_asked = self.results[client].baselines and self.setting.experiment.evaluate.per_class
+        if not (is_asked or (travels and balanced)):
+            return
+        try:
+            head = self._fit(client, balanced=balanced)
+        except OutOfTime:
+            self._note(client, "alone_overdue")
+            return
+        if is_asked:
+            self._answer(client, _with_own(found, _right_by(head, self._test(client)), balanced=balanced))
+        if travels and balanced:
+            self.visitors[client] = head
+
+    def _ask_third(self, client: str) -> None:
+        """The joint model against the mean of the other owners' models, on the images of this client."""
+        heads, found = [head for owner, head in self.visitors.items() if owner != client], self.clients[client]
+        if not self._has_shared_model:
+            self._note(client, "no_shared_model")
+        elif heads:
+            test = self._test(client)
+            right = torch.stack([_right_by(head, test) for head in heads]).double().mean(dim=0)
+            pair = paired(right, found.test.right, found.test.unit_numbers)
+            self._answer(client, {"other_owners": pair.model_copy(update={"models": len(heads)})})
+
+    def _receive(self, host: str) -> None:
+        """Download the models of other sites. host: any client here, whose features they must fit."""
+        features = self._features(host)
+        classes = len(self.setting.classes) if features.y.dim() == 1 else features.y.shape[1]
+        sent = {name: ref for name, ref in self.task.inputs.items() if name.startswith(f"{_OWN_MODEL}/")}
+        for name in sorted(sent)[:_MOST_VISITING]:
+            if head := _own_models.receive(sent[name], classes, features.x.shape[1], self.blobs):
+                self.visitors[name.partition("/")[2]] = head
+
+    def _fit(self, client: str, *, balanced: bool) -> Head:
+        owner = self.clients[client].owner
+        return _fit_own(owner, self._features(client), self.setting, balanced=balanced, until=self._until).head
+
+    def _features(self, client: str) -> Examples:
+        return self.resources.examples(self.setting, self.clients[client].owner)[0]
+
+    def _test(self, client: str) -> Examples:
+        return select(self._features(client), self.clients[client].owner.parts.test)
+
+    def _sample(self, slots: Sequence[ClientSlot], most: int) -> Sequence[ClientSlot]:
+        return slots if len(slots) <= most else Random(self.task.seed).sample(slots, most)
+
+    def _answer(self, client: str, pairs: Mapping[Asked, Paired]) -> None:
+        self._update(client, comparisons={**self.results[client].comparisons, **pairs})
+
+    def _note(self, client: str, metric: str) -> None:
+        self._update(client, metrics=self.results[client].metrics | {metric: 1.0})
+
+    def _update(self, client: str, **fields: object) -> None:
+        self.results[client] = self.results[client].model_copy(update=fields)
+
+    @property
+    def _trained(self) -> list[ClientSlot]:
+        return [s for s in self.task.clients if s.client in self.clients and len(self.clients[s.client].train)]
+
+    @property
+    def _is_balanced(self) -> bool:
+        return self.setting.experiment.evaluate.score != "accuracy"
+
+    @property
+    def _has_shared_model(self) -> bool:
+        """Whether the model that one client of the task gets by joining is the one that another has scored."""
+        return type(self.method).personal is Method.personal and not self.method.traits.mixed
+
+    @property
+    def _may_share(self) -> bool:
+        site = self.resources.site
+        is_allowed = site and site.data.policy.share_own_model and not self.setting.experiment.is_protected
+        return bool(is_allowed) and self._has_shared_model
+
+    @property
+    def _until(self) -> float:
+        return math.inf if self.blobs.files else self.blobs.retry_until  # a run in one process has a virtual clock
