@@ -46,9 +46,9 @@ CHOICES = {
 
 WITHOUT_STUDY = {
     "logistic": ["Quorate's own method; [measured](photos.md)", ""],
-    "clipped_logistic": ["[measured](photos.md#differential-privacy)", ""],
-    "fedclip": ["tested only with [another backbone](photos.md)", "abstract, authors' code"],
-    "promptfl": ["no study; [weak on photographs](photos.md)", ""],
+    "clipped_logistic": ["[measured](photos-methods.md#differential-privacy)", ""],
+    "fedclip": ["tested only with [another backbone](photos-methods.md)", "abstract, authors' code"],
+    "promptfl": ["no study; [weak on photographs](photos-methods.md)", ""],
 }
 """The last two cells of methods that were measured elsewhere."""
 
@@ -73,7 +73,7 @@ adds the allowed values, the paper's title, a command to try and all details.
 
 ## Methods
 
-[Photographs](photos.md) compares the methods' accuracy. The table ends with other plugins that have a study.
+[Photographs](photos-methods.md) compares the methods' accuracy. The table ends with other plugins that have a study.
 
 {table}
 No plugin is known to have been checked against the full text of its paper. The last column says what we had instead,

@@ -1,4 +1,4 @@
-"""Measures the tables of docs/photos.md. It continues after an interruption."""
+"""Measures the tables of docs/photos.md and docs/photos-methods.md. It continues after an interruption."""
 
 import tempfile
 from collections.abc import Callable, Iterable
@@ -7,7 +7,7 @@ from pathlib import Path
 import click
 
 from benchmarks import machine, saved_results
-from benchmarks.photos import experiments, page, plot, results
+from benchmarks.photos import experiments, methods_page, page, plot, results
 from benchmarks.photos.runner import Numbers, Runner
 from quorate.infra import logs, settings
 from quorate.schemas.errors import QuorateError
@@ -29,22 +29,26 @@ def main(sets: Path, pacs: Path | None, wanted: tuple[str, ...], out: Path | Non
     if "paper" in wanted and not pacs:
         raise click.UsageError("the table `paper` needs --pacs")
     logs.set_up_library()
-    kept, written = out or page.RESULTS, out / page.PAGE.name if out else page.PAGE
+    kept, docs = out or page.RESULTS, out or page.PAGE.parent
     with tempfile.TemporaryDirectory(prefix="quorate-bench-") as stores:
         runner = Runner(Path(stores), settings.read().cache)
+        special = {"opacus": runner.opacus, "visitors": runner.held_out, "resnet": runner.resnet}
         try:
+            real = list(filter(experiments.has_real_owners, folders))
+            folders = [*real, *(folder for folder in folders if folder not in real)]
             for name in wanted or [*experiments.ON_SETS, "paper"]:
                 if name in experiments.ON_SETS:
-                    run = runner.opacus if name == "opacus" else runner.last_version
+                    run = special.get(name, runner.last_version)
                     measure(experiments.ON_SETS[name](folders), run, results.file_of(name, kept))
                 elif pacs:
                     measure(experiments.paper(pacs), runner.best_version, results.file_of(name, kept))
-                written.write_text(page.text(kept), encoding="utf-8")
+                for module in (page, methods_page):
+                    (docs / module.PAGE.name).write_text(module.text(kept), encoding="utf-8")
         except QuorateError as e:
             raise click.UsageError(str(e)) from None
     if recommended := results.newest("recommended", kept):
-        plot.draw(recommended, (out or page.PAGE.parent / "images") / "photos.png")
-    click.echo(f"wrote {written}")
+        plot.draw(recommended, [folder.name for folder in real], (out or page.PAGE.parent / "images") / "photos.png")
+    click.echo(f"wrote {page.PAGE.name} and {methods_page.PAGE.name} in {docs}")
 
 
 def measure(cells: Iterable[experiments.Cell], run: Callable[[Experiment], Numbers], file: Path) -> None:

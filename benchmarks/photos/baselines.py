@@ -10,13 +10,16 @@ import numpy as np
 from numpy.typing import NDArray
 from sklearn.exceptions import ConvergenceWarning
 from sklearn.linear_model import LogisticRegression
-from sklearn.preprocessing import normalize
+from sklearn.pipeline import make_pipeline
+from sklearn.preprocessing import FunctionTransformer, StandardScaler
 
 from quorate.schemas.experiment import Experiment
+from quorate.workers.data._statistics import UnitParts, image_features
 from quorate.workers.data.features import Features
 from quorate.workers.data.image_copies import with_copies
-from quorate.workers.data.owners import Owner, owners_of, read_images
+from quorate.workers.data.owners import Owner, Owners, owners_of, read_images
 from quorate.workers.data.train_test_split import PARTS
+from quorate.workers.models._inner_blocks import inner_blocks
 
 INVERSE_PENALTIES = (100, 1e3, 10, 1e4, 1)
 """The values of C. Among those with the best validation accuracy, the first one wins."""
@@ -26,41 +29,66 @@ Split = dict[str, tuple[Array, Array]]
 """Unit features and class names, by part."""
 
 
-def pooled(owners: Sequence[Split]) -> float:
-    """The owners' mean test accuracy with one model of all images."""
-    predict = _fit(owners)
-    return fmean(_accuracy(predict, owner) for owner in owners if len(owner["test"][1]))
+def pooled(owners: Sequence[Split], dim: int | None = None) -> float:
+    """The owners' mean test accuracy with one model of all images. dim: of the embedding, if statistics follow it."""
+    predict = _fit(owners, dim)
+    return fmean(accuracy(predict, owner) for owner in owners if len(owner["test"][1]))
 
 
-def alone(owners: Sequence[Split]) -> float:
+def alone(owners: Sequence[Split], dim: int | None = None) -> float:
     """The owners' mean test accuracy, each with a model of its own images."""
-    return fmean(_accuracy(_fit([owner]), owner) for owner in owners if len(owner["test"][1]))
+    return fmean(accuracy(_fit([owner], dim), owner) for owner in owners if len(owner["test"][1]))
 
 
 def splits(experiment: Experiment, features: Features, cache: Path) -> list[Split]:
-    """The owners' images, split as in a run of the experiment."""
+    """The features of the owners' images, split as in a run of the experiment."""
+    return [split(owner, experiment, features) for owner in owners_in(experiment, cache).clients.values()]
+
+
+def owners_in(experiment: Experiment, cache: Path) -> Owners:
+    """The owners in a run of the experiment."""
     assert experiment.data is not None
     images = with_copies(read_images(experiment.data, cache), cache)
     independent = bool(experiment.privacy and experiment.privacy.is_per_unit)
-    owners = owners_of(images, experiment.data, seed=experiment.seed, independent=independent)
-    return [_split(owner, features) for owner in owners.clients.values()]
+    return owners_of(images, experiment.data, seed=experiment.seed, independent=independent)
 
 
-def _split(owner: Owner, features: Features) -> Split:
-    x = normalize(features.images(owner.images.paths).features.double().numpy())
+def split(owner: Owner, experiment: Experiment, features: Features) -> Split:
+    """With `model.inner_blocks` the features have the statistics, and each of their parts has length 1."""
+    is_wide = experiment.model.inner_blocks
+    raw = image_features(features, with_statistics=is_wide).images(owner.images.paths).features
+    widths = (features.backbone.dim, *(inner_blocks(features.backbone).statistics if is_wide else ()))
+    x = UnitParts(widths)(raw.double()).numpy()
     y = np.array(owner.images.classes)[owner.images.labels]
     return {part: (x[getattr(owner.parts, part)], y[getattr(owner.parts, part)]) for part in PARTS}
 
 
-def _fit(owners: Sequence[Split]) -> Callable[[Array], Array]:
+def _fit(owners: Sequence[Split], dim: int | None) -> Callable[[Array], Array]:
+    """Validation chooses the penalty, and between all numbers, standardised, and the embedding alone."""
     (x, y), (val_x, val_y) = joined(owners, "train"), joined(owners, "val")
     if len(set(y)) == 1:
         return lambda rows: np.full(len(rows), y[0])
+    views = [_standardiser(x)] if dim and x.shape[1] > dim else []
+    views.append(FunctionTransformer(lambda rows: rows[:, :dim]).fit(x))
+    models = []
     with warnings.catch_warnings(action="ignore", category=ConvergenceWarning):
         warnings.filterwarnings("ignore", "The number of unique classes")
-        models = [LogisticRegression(C=c, max_iter=500).fit(x, y) for c in INVERSE_PENALTIES]
+        for view in views:
+            rows = view.transform(x)
+            models += [
+                make_pipeline(view, LogisticRegression(C=c, max_iter=500).fit(rows, y)) for c in INVERSE_PENALTIES
+            ]
     best = max(models, key=lambda model: (model.predict(val_x) == val_y).sum() if len(val_y) else 0)
     return lambda rows: np.asarray(best.predict(rows))
+
+
+def _standardiser(x: Array) -> Any:
+    """Standardises rows to a total variance of 1, and turns them into the span of x, which only saves time."""
+    scaler = StandardScaler().fit(x)
+    scaled = scaler.transform(x) / np.sqrt(x.shape[1])
+    values, vectors = np.linalg.eigh(scaled @ scaled.T)
+    axes = scaled.T @ (vectors[:, values > 1e-9] / np.sqrt(values[values > 1e-9])) / np.sqrt(x.shape[1])
+    return FunctionTransformer(lambda rows: scaler.transform(rows) @ axes).fit(x)
 
 
 def joined(owners: Sequence[Split], part: str) -> tuple[Array, Array]:
@@ -68,6 +96,6 @@ def joined(owners: Sequence[Split], part: str) -> tuple[Array, Array]:
     return np.concatenate(features), np.concatenate(labels)
 
 
-def _accuracy(predict: Callable[[Array], Array], owner: Split) -> float:
+def accuracy(predict: Callable[[Array], Array], owner: Split) -> float:
     x, y = owner["test"]
     return float((predict(x) == y).mean())

@@ -11,7 +11,7 @@ import quorate
 from quorate.orchestrator.api.functions import read
 from quorate.orchestrator.experiment.plugin_list import FAMILIES
 from quorate.schemas.base import Choice
-from quorate.schemas.experiment import Experiment
+from quorate.schemas.experiment import Experiment, Model
 from quorate.workers import plugins
 
 Changes = dict[str, Any]
@@ -31,6 +31,10 @@ PRIVATE_ARMS: dict[str, Changes] = {
     "no masks": {"rounds": {"in_flight": 4, "quorum": 3, "floor": 2}},
 }
 """`quorate init` writes the rounds of the last two for four owners."""
+
+DISTURBANCES = ("a quarter late", "a quarter absent", "secure aggregation")
+SIGLIP2, SIGLIP2_SETS = "google/siglip2-base-patch16-224", ("blood-cells", "solar-cells", "trashnet")
+RESNET_SETS = ("blood-cells", "eurosat")
 
 BACKBONE = "google/siglip-base-patch16-224"
 DOMAINS = ("art_painting", "cartoon", "photo", "sketch")
@@ -58,11 +62,62 @@ def recommended(sets: Sequence[Path]) -> Iterator[Cell]:
         yield Cell("logistic", folder.name, read(_proposed(folder), None, {"seed": seed}))
 
 
+def embedding(sets: Sequence[Path]) -> Iterator[Cell]:
+    """The baselines of the tables that are measured without inner blocks."""
+    for seed, folder in product(range(SEEDS), sets):
+        yield Cell("logistic", folder.name, read(_on_embedding(folder), None, {"seed": seed}))
+
+
+def visitors(sets: Sequence[Path]) -> Iterator[Cell]:
+    """Each real owner in turn takes no part."""
+    for folder in filter(has_real_owners, sets):
+        owners = sorted(path.name for path in folder.iterdir() if path.is_dir())
+        rounds = dict.fromkeys(("in_flight", "quorum", "floor"), len(owners) - 1)
+        for number, owner in enumerate(owners):
+            changes = {"data": {"hold_out": [owner]}, "rounds": rounds, "evaluate": LAST_ONLY}
+            yield Cell("logistic", folder.name, read(_proposed(folder), None, changes), number)
+
+
+def disturbed(sets: Sequence[Path]) -> Iterator[Cell]:
+    """The conditions that test the solver, with inner blocks and seed 0."""
+    for folder, name in product(sets, DISTURBANCES):
+        yield Cell(
+            name, folder.name, read(_proposed(folder), None, _conditions(folder)[name] | {"evaluate": LAST_ONLY})
+        )
+
+
+def siglip2(sets: Sequence[Path]) -> Iterator[Cell]:
+    backbone = {"name": SIGLIP2, "params": {"precision": "auto"}}
+    for seed, folder in product(range(CONDITION_SEEDS), (folder for folder in sets if folder.name in SIGLIP2_SETS)):
+        changes = {"seed": seed, "model": {"backbone": backbone}, "evaluate": LAST_ONLY}
+        yield Cell("logistic", folder.name, read(_proposed(folder), None, changes))
+
+
+def resnet(sets: Sequence[Path]) -> Iterator[Cell]:
+    """The experiments only give the split."""
+    for folder in (folder for folder in sets if folder.name in RESNET_SETS):
+        yield Cell("resnet", folder.name, read(_proposed(folder), None, {}))
+
+
+def private_features(sets: Sequence[Path]) -> Iterator[Cell]:
+    """Privacy per image on the embedding, and on the embedding with the statistics."""
+    for folder, epsilon in product(sets, EPSILONS[1:]):
+        narrow = _private(folder, epsilon, PRIVATE_ARMS["masks, floor 4"])
+        whole = Choice(name="benchmarks.photos.whole_feature:WholeFeature", params={"clip": narrow.model.backbone})
+        for name, changes in {"embedding": {"inner_blocks": True}, "with statistics": {"backbone": whole}}.items():
+            model = Model.model_validate(narrow.model.model_copy(update=changes).model_dump())
+            yield Cell(f"{epsilon}: {name}", folder.name, narrow.model_copy(update={"model": model}))
+
+
+def has_real_owners(folder: Path) -> bool:
+    return bool(_proposed(folder)["data"]["partition"]["name"] == "by_domain")
+
+
 def conditions(sets: Sequence[Path]) -> Iterator[Cell]:
     for seed, folder in product(range(CONDITION_SEEDS), sets):
         for name, changes in _conditions(folder).items():
             if name != CROWD or not seed:
-                experiment = read(_proposed(folder), None, changes | {"seed": seed, "evaluate": LAST_ONLY})
+                experiment = read(_on_embedding(folder), None, changes | {"seed": seed, "evaluate": LAST_ONLY})
                 yield Cell(name, folder.name, experiment)
 
 
@@ -78,7 +133,7 @@ def methods(sets: Sequence[Path]) -> Iterator[Cell]:
             changes["rounds"] = {"versions": PROMPT_VERSIONS}
         if method.traits.needs_public:
             changes["public"] = {"name": "folder", "params": {"root": sets[i - 1]}}
-        yield Cell(name, folder.name, read(_proposed(folder), None, changes))
+        yield Cell(name, folder.name, read(_on_embedding(folder), None, changes))
 
 
 def privacy(sets: Sequence[Path]) -> Iterator[Cell]:
@@ -112,13 +167,21 @@ def paper(pacs: Path) -> Iterator[Cell]:
 
 
 ON_SETS: dict[str, Callable[[Sequence[Path]], Iterator[Cell]]] = {
-    table.__name__: table for table in (recommended, conditions, icons, methods, privacy, opacus)
-}
+    table.__name__: table
+    for table in (
+        recommended, visitors, disturbed, siglip2, resnet, private_features,
+        embedding, conditions, icons, methods, privacy, opacus,
+    )
+}  # fmt: skip
 
 
 @cache
 def _proposed(folder: Path) -> Changes:
     return quorate.init(folder, verbose=False)
+
+
+def _on_embedding(folder: Path) -> Changes:
+    return _proposed(folder) | {"model": _proposed(folder)["model"] | {"inner_blocks": False}}
 
 
 def _conditions(folder: Path) -> dict[str, Changes]:
@@ -143,7 +206,7 @@ def _private(folder: Path, epsilon: float, changes: Changes) -> Experiment:
     changes = changes | {"privacy": {"epsilon": epsilon, "delta": DELTA, "unit": "image"}, "evaluate": LAST_ONLY}
     if _proposed(folder)["rounds"]["in_flight"] == 2:
         changes["data"] = {"partition": {"name": "by_domain", "params": {"clients_per_domain": 2}}}
-    return read(_proposed(folder), None, changes)
+    return read(_on_embedding(folder), None, changes)
 
 
 def _simulated_owners(count: int, alpha: float) -> Changes:

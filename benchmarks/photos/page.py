@@ -1,116 +1,100 @@
-"""Writes docs/photos.md from the measured tables."""
+"""Writes docs/photos.md from the measured tables: what the experiment of `quorate init` reaches."""
 
-from collections import Counter
-from collections.abc import Iterator, Sequence
-from itertools import product
-from math import sqrt
+from collections.abc import Iterator
 from pathlib import Path
-from statistics import fmean, variance
 
 from benchmarks import machine, markdown
-from benchmarks.photos import experiments, opacus_job, private
-from benchmarks.photos.results import Table, newest
+from benchmarks.photos import experiments, resnet
+from benchmarks.photos.layout import Rows, minus, place, table
+from benchmarks.photos.results import QUESTIONS, Table, newest
 
 RESULTS, PAGE = machine.ROOT / "benchmarks" / "results", machine.ROOT / "docs" / "photos.md"
 
 INTRODUCTION = f"""\
 # Accuracy on photographs
 
-`make bench-photos SETS=FOLDER` writes this page. The folder holds one data set per subfolder. Each run is the
-experiment that `quorate init` writes: `{experiments.BACKBONE}`, 20 rounds, and four simulated owners
-(Dirichlet(0.5)) unless the set has its own. Figures are the owners' mean test accuracy in percent.
+This page shows what `quorate init` and `quorate run` reach when nothing is edited: `logistic` on
+`{experiments.BACKBONE}` with [inner blocks](inner-blocks.md), in 20 rounds. A set without owners of its own
+gets four simulated ones, whose mixes of classes differ (Dirichlet(0.5)). Figures are the owners' mean test accuracy in
+percent. [Another page](photos-methods.md) compares all methods.
+
+`make bench-photos SETS=FOLDER` writes both pages. The folder holds one data set per subfolder.
+"""
+
+QUESTIONS_TEXT = f"""\
+## Where joining helps
+
+These are the [three questions](reports.md) with which every run ends, as means of {experiments.SEEDS} seeds. *Alone* is
+the owner's own model as the report fits it: with the same features as the joint model, and also with the validation
+images, on which the joint model does not train. The sets with real owners come first.
+"""
+
+VERDICTS = """\
+A run says "helped" or "hurt" only if its interval excludes zero. With 90 to 280 test images that takes several points.
+"""
+
+RECOMMENDED = """\
+## The joint model beside pooled data
 
 *Alone* and *pooled* are scikit-learn's logistic regression on the features of one owner or of all, with the run's
-split. Validation accuracy chooses its C from five values.
+split. Validation accuracy chooses its C from five values, and whether it takes the standardised statistics or only the
+embedding. *Personal* is the joint model after each owner has adapted it (`evaluate.personal`), which also learns from
+the validation images.
 """
 
-RECOMMENDED = f"""\
-## The recommended method
+RESNET = f"""\
+## Beside a fine-tuned ResNet
 
-Means of {experiments.SEEDS} seeds. *Personal* is the joint model after each owner has adapted it (`evaluate.personal`).
-Personal models and the report's *alone* are fitted again with the validation images; the other rows are not.
+People who can pool their images often fine-tune a small network. This is `timm/{resnet.MODEL}` with all layers
+trained on the pooled training images: {resnet.EPOCHS} epochs at {resnet.SIDE} pixels, with random crops, flips and
+turns, and AdamW at a peak rate of {resnet.LR:g}. Validation accuracy picks the epoch. Nothing else was tuned, and a
+longer training on larger images may do better. All rows have the split of seed 0.
 """
 
-CONDITIONS = f"""\
-## Harder conditions
+VISITORS = """\
+## A site that took no part
 
-The joint model of `logistic` minus pooled, in points. Means of {experiments.CONDITION_SEEDS} seeds; one seed for
-100 owners. *Late*: a round closes without its slowest quarter, or without one of two owners. *Absent*: a quarter of the
-tasks get no answer.
+Each real owner in turn is held out, and the others train. The figures are the balanced accuracy on all images of the
+held-out owner, as the mean over these owners, with seed 0. The model for visitors is the one that a run without inner
+blocks trains.
 """
 
-PRIVACY = f"""\
-## Differential privacy
+DISTURBED = """\
+## Late owners, absent owners and masks
 
-[Privacy per image](privacy.md#per-image-or-patient) at delta {experiments.DELTA:g}, with four owners and seed 0. Pooled
-without noise has a mean of {{pooled:.1f}}, and zero-shot of {{zero_shot:.1f}}. `quorate init` writes floor 2.
-
-Opacus {private.OPACUS.version} takes {opacus_job.STEPS} full-batch steps on the pooled features, with the clipping norm
-{opacus_job.CLIP}, no bias and, unlike Quorate, no private centring. Validation images choose its learning rate and
-start for each set and epsilon; on trashnet the lowest rate won. Quorate's one setting was tuned on the training and
-validation images of these sets.
-
-Opacus has {opacus_job.DRAWS} draws of the noise. Quorate has {{draws}}, too few to settle 2 points: their
-standard deviation is {{spread}} at the three epsilons.
+The change of the joint model's accuracy in points, with seed 0. *Late*: a round closes without its slowest quarter, or
+without one of two owners. *Absent*: a quarter of the tasks get no answer.
 """
 
-ICONS = f"""\
-## Icons
+SIGLIP2 = f"""\
+## SigLIP 2
 
-The examples `demo` (40 rounds) and `logistic` (20 rounds), with the bundled model. Means of {experiments.SEEDS} seeds.
+The joint model on `{experiments.SIGLIP2}`, as means of {experiments.CONDITION_SEEDS} seeds.
 """
 
-METHODS = f"""\
-## All methods
+PRIVATE = """\
+## Features for privacy per image
 
-Only the word after `method:` changes. Seed 0, without `evaluate.personal`. A method that needs public images gets those
-of another set, which is a poor choice for distillation. `promptfl` has only
-{experiments.PROMPT_VERSIONS} rounds, because each of its steps passes through the text tower. In these it gains
-little where zero-shot is weak, and nothing on steel.
-"""
-
-PAPER = """\
-## The experiment of the FedCLIP paper
-
-`python -m benchmarks.photos SETS --pacs FOLDER` adds these tables. They use {images:,.0f} of the 9,991 images
-of PACS, split as in the authors' code, with seed 0. Three domains train, and the one that the column names is held out.
-Validation accuracy picks the version: among every 10th of 200 for the preset `paper`, and every 5th of 20 otherwise.
-With art_painting held out, no version of the preset `paper` beat its untrained gate on validation.
-
-The backbones differ: the authors use OpenAI's ViT-B/32, and these runs use SigLIP B/16. So compare each method with the
-zero-shot row of its own backbone.
-"""
-
-PUBLISHED = {
-    "held_out": ("On the held-out domain", "zero-shot, ViT-B/32, published", (95.85, 97.65, 99.70, 85.47)),
-    "domains": ("Mean of all four domains", "FedCLIP, ViT-B/32, published", (95.15, 95.36, 95.46, 94.99)),
-}
-
-SOURCES = """\
-The published rows are from the READMEs of the authors' repositories, jindongwang/transferlearning and
-microsoft/PersonalizedFL. The latter does not define its figures; they fit the mean of all four domains.
+`clipped_logistic` adds noise to every number of a feature, so more numbers can cost more than they bring. These are
+accuracies on the validation images, with four owners, masks, floor 4 and one draw of the noise.
 """
 
 SETS = """\
 ## The sets of the published figures
 
-They are random samples of public sets, labelled by their authors. With 120 to 280 test images, differences below 2
+They are random samples of public sets, labelled by their authors. With 90 to 280 test images, differences below 2
 points on one set and seed mean little. The defaults were chosen on the training and validation images of these sets.
 
 | set | images | classes | owners | source |
 |---|---|---|---|---|
-| brain-mri | 800 | 4 | simulated | Bhuvaji et al. It has near copies, so it only compares methods |
-| eurosat | 1,000 | 10 | simulated | Helber et al., EuroSAT |
+| blood-cells | 448 | 4 | 3 laboratories | Zheng et al., and BCCD. Experts did not check the labels |
 | pacs | 1,400 | 7 | 4 styles | Li et al., PACS |
 | solar-cells | 700 | 2 | 2 cell types | Buerhop-Lutz, Deitsch et al., ELPV |
+| brain-mri | 800 | 4 | simulated | Bhuvaji et al. It has near copies, so it only compares methods |
+| eurosat | 1,000 | 10 | simulated | Helber et al., EuroSAT |
 | steel | 600 | 6 | simulated | Song and Yan, NEU surface defects |
 | trashnet | 700 | 6 | simulated | Thung and Yang, TrashNet |
-
-On the AMD EPYC, OpenVINO computed most of the cached features in float32, to save time. In a check they differed from
-torch's by 4e-6, which is far less than the cache's rounding to half precision.
 """
-
-Rows = dict[str, list[float]]
 
 
 def text(folder: Path) -> str:
@@ -119,90 +103,69 @@ def text(folder: Path) -> str:
 
 
 def _sections(folder: Path) -> Iterator[str]:
-    if main := newest("recommended", folder):
-        yield from (RECOMMENDED, _table("", main, _recommended(main)), _place(main))
-    if found := newest("conditions", folder):
-        rows = {"unchanged": _gaps(main.first_seeds(experiments.CONDITION_SEEDS), "logistic")} if main else {}
-        rows |= {row: _gaps(found, row) for row in found.rows}
-        yield from (CONDITIONS, _table("", found, rows, "+z.1f"), _place(found))
-    if (found := newest("privacy", folder)) and (peer := newest("opacus", folder)):
-        yield from _privacy(found, peer)
-    if found := newest("methods", folder):
-        yield from (METHODS, _table("", found, _methods(found, main)), _place(found))
-    if found := newest("paper", folder):
-        yield PAPER.format(images=sum(run.numbers["images"] for run in found.runs if run.row == found.rows[0]))
-        yield from (*(_paper(found, number) for number in PUBLISHED), SOURCES, _place(found))
-    if found := newest("icons", folder):
-        rows = {"zero-shot": found.means("logistic", "zero_shot")} | _methods(found, None)
-        yield from (ICONS, markdown.table(list(rows), [[f"{row[0]:.1f}" for row in rows.values()]]), _place(found))
+    if (main := newest("recommended", folder)) is None:
+        return
+    yield from (QUESTIONS_TEXT, table("", main, _questions(main)), VERDICTS, _verdicts(main))
+    yield from (RECOMMENDED, table("", main, _recommended(main)), place(main))
+    if found := newest("resnet", folder):
+        yield from (RESNET, table("", found, _resnet(found, main.like(found))), place(found))
+    if found := newest("visitors", folder):
+        names = {"held_out_visitors": "**the model for visitors**", "held_out_owners": "the owners' model"}
+        yield from (VISITORS, table("", found, _named(found, names)), place(found))
+    if found := newest("disturbed", folder):
+        calm = main.like(found).means("logistic", "joint")
+        rows = {row: minus(found.means(row, "joint"), calm) for row in found.rows}
+        yield from (DISTURBED, table("", found, rows, "+z.1f"), place(found))
+    if found := newest("siglip2", folder):
+        yield from (SIGLIP2, table("", found, _siglip2(found, main.like(found))), place(found))
+    if found := newest("private_features", folder):
+        rows = {row: found.means(row, "validation") for row in found.rows}
+        yield from (PRIVATE, table("epsilon", found, rows), place(found))
+
+
+def _named(found: Table, names: dict[str, str]) -> Rows:
+    return {name: found.means("logistic", number) for number, name in names.items()}
+
+
+def _questions(found: Table) -> Rows:
+    rows = Rows()
+    for key, words in QUESTIONS.items():
+        rows |= _named(found, {f"{key}_alone": f"{words}: alone", f"{key}_joint": f"**{words}: joint**"})
+    return rows
+
+
+def _verdicts(found: Table) -> str:
+    """How many runs have said what."""
+    lines = []
+    for key, words in QUESTIONS.items():
+        signs = [run.numbers[f"{key}_sign"] for run in found.runs]
+        lines.append([words, *(str(signs.count(sign)) for sign in (1, 0, -1))])
+    return markdown.table([f"of {len(found.runs)} runs", "joining helped", "undecided", "joining hurt"], lines)
 
 
 def _recommended(found: Table) -> Rows:
     names = {
         "zero_shot": "zero-shot",
         "alone": "alone",
-        "reported_alone": "alone, as Quorate's report fits it",
         "pooled": "pooled",
+        "embedding": "`logistic` without inner blocks",
         "joint": "**`logistic`, joint**",
         "personal": "**`logistic`, personal**",
     }
-    return {name: found.means("logistic", number) for number, name in names.items()}
+    return _named(found, names)
 
 
-def _privacy(found: Table, peer: Table) -> Iterator[str]:
-    """The table, and each case in which a masked run is more than 2 points below Opacus."""
-    means = {name: found.means(found.rows[0], name)[-1] for name in ("pooled", "zero_shot")}
-    draws = " or ".join(map(str, sorted(set(Counter((run.row, run.column) for run in found.runs).values()))))
-    spread = ", ".join(f"{_spread(found, epsilon):.1f}" for epsilon in experiments.EPSILONS)
-    yield PRIVACY.format(**means, draws=draws, spread=spread)
+def _resnet(found: Table, main: Table) -> Rows:
+    rows = {"ResNet-18, fine-tuned on pooled images": found.means("resnet", "resnet")}
+    return rows | _named(main, {"joint": "**`logistic`, joint**"})
+
+
+def _siglip2(found: Table, main: Table) -> Rows:
+    numbers = {"zero_shot": "zero-shot", "validation": "validation images", "joint": "test images"}
     rows = Rows()
-    for epsilon in experiments.EPSILONS:
-        rows[f"{epsilon}: Opacus"] = peer.means(f"{epsilon}: Opacus", "opacus")
-        rows |= {f"{epsilon}: {arm}": found.means(f"{epsilon}: {arm}", "joint") for arm in experiments.PRIVATE_ARMS}
-    yield _table("epsilon", found, rows)
-    misses = (f"- {arm}: {_misses(rows, arm, found.columns)}\n" for arm in list(experiments.PRIVATE_ARMS)[:2])
-    yield from ("More than 2 points below Opacus (epsilon):\n", "".join(misses), _place(found))
-
-
-def _misses(rows: Rows, arm: str, sets: Sequence[str]) -> str:
-    cells = product(enumerate(sets), experiments.EPSILONS)
-    missed = [f"{name} ({e})" for (i, name), e in cells if rows[f"{e}: {arm}"][i] < rows[f"{e}: Opacus"][i] - 2]
-    return ", ".join(missed) or "none"
-
-
-def _spread(found: Table, epsilon: float) -> float:
-    """The standard deviation over the draws in points, pooled over sets and arms."""
-    cells = product((f"{epsilon}: {arm}" for arm in experiments.PRIVATE_ARMS), found.columns)
-    draws = ([run.numbers["joint"] for run in found.runs if (run.row, run.column) == cell] for cell in cells)
-    return 100 * sqrt(fmean(variance(cell) for cell in draws if len(cell) > 1))
-
-
-def _methods(found: Table, main: Table | None) -> Rows:
-    """The baselines and the recommended method, and then the others from best to worst."""
-    rows = {"pooled": found.means(found.rows[0], "pooled")}
-    if main:
-        rows["alone"] = main.first_seeds(1).means("logistic", "alone")
-        rows["`logistic`"] = main.first_seeds(1).means("logistic", "joint")
-    ranked = sorted(found.rows, key=lambda row: -found.means(row, "joint")[-1])
-    return rows | {f"`{row}`": found.means(row, "joint") for row in ranked}
-
-
-def _paper(found: Table, number: str) -> str:
-    title, name, published = PUBLISHED[number]
-    rows = {row: found.means(row, number) for row in found.rows}
-    return _table(title, found, rows | {name: [*published, fmean(published)]})
-
-
-def _gaps(found: Table, row: str) -> list[float]:
-    return [ours - pooled for ours, pooled in zip(found.means(row, "joint"), found.means(row, "pooled"), strict=True)]
-
-
-def _table(title: str, found: Table, rows: Rows, form: str = ".1f") -> str:
-    heads: Sequence[str] = [column.replace("|", "\\|") for column in found.columns]
-    lines = [[name, *(format(value, form) for value in values)] for name, values in rows.items()]
-    return markdown.table([title, *heads, "mean"], lines)
-
-
-def _place(found: Table) -> str:
-    where = found.where
-    return f"_{where.date}, commit {where.commit}, {where.cpu}, torch {where.versions['torch']}._\n"
+    for number, name in numbers.items():
+        rows |= {
+            f"{name}: SigLIP": main.means("logistic", number),
+            f"{name}: SigLIP 2": found.means("logistic", number),
+        }
+    return rows

@@ -6,6 +6,13 @@ from statistics import fmean
 from benchmarks import saved_results
 from quorate.schemas.base import Frozen
 
+QUESTIONS = {
+    "own_images": "the owner's images as they are",
+    "equal_classes": "each class counting the same",
+    "other_owners": "the other owners' images",
+}
+"""Those of the verdict, by their keys in a report."""
+
 
 class Measured(Frozen):
     """Accuracies of one run, 0 to 1."""
@@ -30,6 +37,11 @@ class Table(saved_results.Kept):
 
     def first_seeds(self, count: int) -> "Table":
         return self.model_copy(update={"runs": tuple(run for run in self.runs if run.seed < count)})
+
+    def like(self, other: "Table") -> "Table":
+        """The runs with the sets and seeds of another table, in its order."""
+        cells = dict.fromkeys((run.column, run.seed) for run in other.runs)
+        return self.model_copy(update={"runs": tuple(r for c in cells for r in self.runs if (r.column, r.seed) == c)})
 
     def means(self, row: str, number: str) -> list[float]:
         """In percent: the mean over the seeds for each column, and then the mean of these."""

@@ -5,17 +5,23 @@ from itertools import count
 from pathlib import Path
 from statistics import fmean
 
+import numpy as np
+
 from benchmarks import process
-from benchmarks.photos import baselines, private
+from benchmarks.photos import baselines, private, resnet
+from benchmarks.photos.results import QUESTIONS
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.run import execute
 from quorate.orchestrator.storage import keys
 from quorate.orchestrator.storage.run_folder import Outcome
 from quorate.schemas.base import Choice
+from quorate.schemas.benefit import Benefit
 from quorate.schemas.errors import RunFailed
 from quorate.schemas.evaluations import Evaluations
 from quorate.schemas.experiment import Experiment
+from quorate.schemas.messages import ALL
 from quorate.workers.data.features import Features
+from quorate.workers.method import INNER
 from quorate.workers.plugins import load
 
 Numbers = dict[str, float]
@@ -31,14 +37,31 @@ class Runner:
 
     def last_version(self, experiment: Experiment) -> Numbers:
         """The owners' mean test accuracies, and that of pooled logistic regression."""
-        report = self._run(experiment).report
+        outcome = self._run(experiment)
+        report, validation = outcome.report, Evaluations(outcome.events).validation(outcome.report.version)
         assert report.accuracy.mean is not None
         zero_shot = fmean(a for a in report.accuracy.zero_shot.values() if a is not None)
-        found = {"zero_shot": zero_shot, "joint": report.accuracy.mean, "pooled": self._pooled(experiment)}
+        found = {"zero_shot": zero_shot, "joint": report.accuracy.mean, "validation": validation or 0.0}
         if report.benefit and report.benefit.mean.personal is not None:
-            found |= {"personal": report.benefit.mean.personal, "reported_alone": report.benefit.mean.alone}
-            found["alone"] = baselines.alone(self._splits(experiment))
+            owners, heads = self._splits(experiment), _Heads(outcome)
+            found |= {"personal": report.benefit.mean.personal, **_questions(report.benefit)}
+            found["alone"] = baselines.alone(owners, heads.dim)
+            found["embedding"] = fmean(baselines.accuracy(heads.visitors, o) for o in owners if len(o["test"][1]))
+        if "alone" in found or not experiment.model.inner_blocks:
+            found["pooled"] = self._pooled(experiment)
         return found
+
+    def held_out(self, experiment: Experiment) -> Numbers:
+        """The balanced accuracy of both models of the run on the owner that took no part."""
+        heads = _Heads(self._run(experiment))
+        (owner,) = baselines.owners_in(experiment, self.cache).held_out.values()
+        x, y = baselines.split(owner, experiment, self._features(experiment))["test"]
+        models = {"held_out_visitors": heads.visitors, "held_out_owners": heads.owners}
+        return {name: fmean((model(x[y == k]) == k).mean() for k in set(y)) for name, model in models.items()}
+
+    def resnet(self, experiment: Experiment) -> Numbers:
+        """The accuracy of a ResNet that is fine-tuned on the images of all owners."""
+        return resnet.fine_tuned(list(baselines.owners_in(experiment, self.cache).clients.values()), experiment.seed)
 
     def best_version(self, experiment: Experiment) -> Numbers:
         """The accuracy on the held-out domain and the mean of all domains, at the best version by validation."""
@@ -69,7 +92,7 @@ class Runner:
     def _pooled(self, experiment: Experiment) -> float:
         key = _split_key(experiment)
         if key not in self.pooled:
-            self.pooled[key] = baselines.pooled(self._splits(experiment))
+            self.pooled[key] = baselines.pooled(self._splits(experiment), self._features(experiment).backbone.dim)
         return self.pooled[key]
 
     def _splits(self, experiment: Experiment) -> list[baselines.Split]:
@@ -77,6 +100,32 @@ class Runner:
 
     def _features(self, experiment: Experiment) -> Features:
         return _features(experiment.model.backbone.model_dump_json(), self.cache)
+
+
+class _Heads:
+    """The two models of a run of `logistic`, from unit features to the names of classes."""
+
+    def __init__(self, outcome: Outcome) -> None:
+        self.tensors = {name: tensor.numpy() for name, tensor in outcome.tensors[ALL].items()}
+        self.classes, self.dim = np.array(Evaluations(outcome.events).classes), self.tensors["weight"].shape[1]
+
+    def visitors(self, x: baselines.Array) -> baselines.Array:
+        return np.asarray(self.classes[self._logits(x[:, : self.dim]).argmax(axis=1)])
+
+    def owners(self, x: baselines.Array) -> baselines.Array:
+        return np.asarray(self.classes[(self._logits(x[:, : self.dim]) + self._logits(x, INNER)).argmax(axis=1)])
+
+    def _logits(self, x: baselines.Array, prefix: str = "") -> baselines.Array:
+        return np.asarray(x @ self.tensors[f"{prefix}weight"].T + self.tensors[f"{prefix}bias"])
+
+
+def _questions(benefit: Benefit) -> Numbers:
+    """For each question of the verdict both accuracies, and 1 if the run says "helped" or -1 if it says "hurt"."""
+    found = Numbers()
+    for key in QUESTIONS:
+        mean = getattr(benefit, key).mean
+        found |= {f"{key}_alone": mean.before, f"{key}_joint": mean.after, f"{key}_sign": mean.sign}
+    return found
 
 
 def _split_key(experiment: Experiment) -> str:

@@ -2,7 +2,7 @@
 
 import pytest
 
-from benchmarks.photos import baselines, page, results
+from benchmarks.photos import baselines, methods_page, page, results
 from benchmarks.photos.__main__ import measure
 from benchmarks.photos.experiments import Cell
 from benchmarks.photos.runner import Runner
@@ -12,8 +12,9 @@ from tests.support.toys import TOY, experiment, paint
 ROUNDS = {"versions": 2, "in_flight": 2, "quorum": 2, "floor": 2, "max_staleness": 0}
 
 
-def test_the_page_is_up_to_date():
-    assert page.PAGE.read_text() == page.text(page.RESULTS)
+@pytest.mark.parametrize("module", [page, methods_page])
+def test_the_page_is_up_to_date(module):
+    assert module.PAGE.read_text() == module.text(page.RESULTS)
 
 
 def test_a_measured_run_is_on_the_page_and_is_not_repeated(tmp_path):
@@ -23,7 +24,8 @@ def test_a_measured_run_is_on_the_page_and_is_not_repeated(tmp_path):
     cells, file = [Cell("logistic", "toys", made)], results.file_of("recommended", tmp_path)
     measure(cells, Runner(tmp_path, tmp_path / "cache").last_version, file)
     measure(cells, lambda _: pytest.fail("measured again"), file)
-    assert "| pooled | 100.0 | 100.0 |\n| **`logistic`, joint** | 100.0 | 100.0 |" in page.text(tmp_path)
+    assert "| pooled | 100.0 | 100.0 |\n| `logistic` without inner blocks | 100.0 | 100.0 |" in page.text(tmp_path)
+    assert "| **the other owners' images: joint** | 100.0 | 100.0 |" in page.text(tmp_path)
 
 
 def test_the_baselines_do_not_learn_from_test_images(tmp_path):

@@ -107,7 +107,7 @@ class Logistic(Method):
         "Start here if each image has one class. It needs no tuning and about 20 rounds, whatever the owners or class "
         "names (docs/photos.md). It trains on the images that an owner had at its first update, so start a new run for "
         "new images. With `model.inner_blocks` it trains one model for the owners and one for visitors "
-        "(docs/backbones.md). Try `quorate run experiments/logistic.yaml`."
+        "(docs/inner-blocks.md). Try `quorate run experiments/logistic.yaml`."
     )
     costs = (
         "Clients: one pass over their features per update; they keep one number for each image, class and candidate. "

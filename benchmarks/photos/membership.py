@@ -1,0 +1,80 @@
+"""What the first sum of `logistic` shows to somebody who has an image: whether it was trained on, and with which label.
+
+The labels are random, so no model could guess them. These are two simple tests, and better ones may find more.
+"""
+
+from dataclasses import replace
+from pathlib import Path
+
+import click
+import torch
+from sklearn.metrics import roc_auc_score
+from torch.nn import functional
+
+from benchmarks import markdown
+from benchmarks.photos.experiments import BACKBONE
+from quorate.infra import settings
+from quorate.schemas import experiment
+from quorate.schemas.messages import ALL
+from quorate.workers.data._statistics import UnitParts, image_features
+from quorate.workers.data.features import Features
+from quorate.workers.method import INNER, Client, Examples
+from quorate.workers.methods._admm import PRODUCTS
+from quorate.workers.methods._moments import symmetric
+from quorate.workers.methods.logistic import GRAM, Logistic
+from quorate.workers.pixels.decoding import find_images
+from quorate.workers.plugins import load
+from quorate.workers.setting import Setting, agree
+from quorate.workers.tensors import generator
+
+CLASSES, PROBES, RIDGE = 4, 500, 1e-6
+SIZES = (300, 700, 1000, 2000, 5000)
+
+
+@click.command()
+@click.argument("folder", type=click.Path(exists=True, file_okay=False, path_type=Path))
+def main(folder: Path) -> None:
+    """Print the results for sums over random images below FOLDER."""
+    model = {"backbone": {"name": BACKBONE, "params": {"precision": "auto"}}, "inner_blocks": True}
+    asked = experiment.Experiment.model_validate(
+        {"name": "m", "sites": ["s"], "model": model, "method": {"name": "logistic"}}
+    )
+    features = Features(load("quorate.workers.models", asked.model.backbone), settings.read().cache)
+    agreed = experiment.Setting(experiment=asked, classes=tuple("abcd"), fingerprint=features.backbone.fingerprint)
+    setting = agree(agreed, features)
+    raw = image_features(features, with_statistics=True).images(find_images([folder])[0]).features
+    x = UnitParts((setting.dim, *setting.statistics))(raw.unique(dim=0))
+    found = {size: read_from_sums(setting, x, size) for size in SIZES if size + PROBES <= len(x)}
+    rows = [[f"{size:,}", *(f"{value:.2f}" for value in numbers.values())] for size, numbers in found.items()]
+    click.echo(markdown.table(["images in the sum", *next(iter(found.values()), ())], rows))
+
+
+def read_from_sums(setting: Setting, x: torch.Tensor, images: int) -> dict[str, float]:
+    """The tests on a sum over so many of these features, with the embedding's part of it and with all parts.
+
+    `member` is the AUC with which they tell its images from others, and `label` the share of labels that they read.
+    """
+    x = x[torch.randperm(len(x), generator=generator(0))]
+    y = torch.randint(CLASSES, (images,), generator=generator(1))
+    setting = replace(setting, texts=torch.zeros(CLASSES, setting.dim))
+    method, examples = Logistic(Logistic.Params()), Examples(x[:images], y)
+    sent = method.train(Client("all", 0, setting, method.init(setting).tensors[ALL], examples, examples)).tensors
+    count = min(PROBES, images)
+    probes = torch.split(torch.cat([x[:count], x[-count:]]), [setting.dim, *setting.statistics], dim=1)
+    distances, logits = [], []
+    for part, (features, triangle) in enumerate(zip(probes, (sent[GRAM], *sent[INNER + GRAM]), strict=True)):
+        rows = functional.pad(features.double(), (0, 1), value=1.0)
+        gram = symmetric(triangle.double(), rows.shape[1]) + RIDGE * images**0.5 * torch.eye(rows.shape[1])
+        solved = torch.linalg.solve(gram, rows.T).T
+        distances.append((solved * rows).sum(dim=1).abs().log())
+        logits.append(solved[:count] @ sent[f"{INNER}{part}.{PRODUCTS}"][:, 0].double().T)
+    found = {}
+    for name, parts in {"embedding": 1, "inner_blocks": len(probes)}.items():
+        found[f"member_{name}"] = roc_auc_score([0] * count + [1] * count, torch.stack(distances[:parts]).mean(dim=0))
+        read = torch.stack(logits[:parts]).mean(dim=0).argmax(dim=1)
+        found[f"label_{name}"] = float((read == y[:count]).float().mean())
+    return found
+
+
+if __name__ == "__main__":
+    main()
