@@ -70,15 +70,27 @@ def check_certificate(file: Path, host: str, ca: str) -> None:
         server.load_cert_chain(file)
     except ssl.SSLError:
         raise ConfigError("the key does not belong to the certificate", hint="name the right one with --key") from None
+    client = ssl.create_default_context(cadata=ca or None)
+    client.verify_flags &= ~ssl.VERIFY_X509_STRICT
+    if why := _refusal(client, server, host):
+        hint = f"it must name {host}; append its chain to the file, with your own CA last"
+        raise ConfigError(f"sites would not trust the certificate: {why}", hint=hint)
+    client.verify_flags |= ssl.VERIFY_X509_STRICT  # the default from Python 3.13 on, whichever runs here
+    if why := _refusal(client, server, host):
+        hint = "issue it again with the extensions that RFC 5280 requires, such as keyUsage for a CA"
+        raise ConfigError(f"sites with Python 3.13 or newer would not trust the certificate: {why}", hint=hint)
+
+
+def _refusal(client: ssl.SSLContext, server: ssl.SSLContext, host: str) -> str:
+    """Why the client refuses the server's certificate; empty if it does not."""
     up, down = ssl.MemoryBIO(), ssl.MemoryBIO()
-    client = ssl.create_default_context(cadata=ca or None).wrap_bio(down, up, server_hostname=host)
     try:
-        for side in [client, server.wrap_bio(up, down, server_side=True)] * 3:
+        for side in [client.wrap_bio(down, up, server_hostname=host), server.wrap_bio(up, down, server_side=True)] * 3:
             with contextlib.suppress(ssl.SSLWantReadError):
                 side.do_handshake()
     except ssl.SSLCertVerificationError as e:
-        hint = f"it must name {host}; append its chain to the file, with your own CA last"
-        raise ConfigError(f"sites would not trust the certificate: {e.verify_message}", hint=hint) from None
+        return e.verify_message
+    return ""
 
 
 def _new_ca() -> bytes:

@@ -7,6 +7,7 @@ import socket
 from pathlib import Path
 
 import pytest
+from cryptography import x509
 
 from quorate.infra.access.key_folder import KeyFolder
 from quorate.infra.access.keyring import read_keyring
@@ -86,6 +87,21 @@ def test_the_users_certificate_needs_its_key_and_its_ca(tmp_path: Path) -> None:
     for arguments, message in mistakes.items():
         with pytest.raises(ConfigError, match=message):
             check(*arguments)
+
+
+def test_a_ca_that_python_3_13_refuses_is_refused_on_every_python(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    add = x509.CertificateBuilder.add_extension
+
+    def without_key_usage(builder: x509.CertificateBuilder, extension: object, critical: bool) -> object:
+        return builder if isinstance(extension, x509.KeyUsage) else add(builder, extension, critical)
+
+    monkeypatch.setattr(x509.CertificateBuilder, "add_extension", without_key_usage)
+    pem, ca = private_certificate(tmp_path / "ca", "hub.example")
+    write_whole(tmp_path / "server", pem)
+    with pytest.raises(ConfigError, match=r"Python 3\.13 or newer would not trust.*key usage.*keyUsage"):
+        check_certificate(tmp_path / "server", "hub.example", ca)
 
 
 def test_an_invitation_has_the_public_address_and_is_read_as_mail_and_windows_save_it(keys: KeyFolder) -> None:
