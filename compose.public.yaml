@@ -9,6 +9,7 @@ services:
     command: [quorate, gateway, --public, *public, --listen, "0.0.0.0:8443"]
     environment:
       QUORATE_BLOBS: http://minio:9000/quorate
+      QUORATE_S3_ACCESS_KEY: ${S3_ACCESS_KEY:-quorate} # only to warn of the default; it gets no secret
     ports: ["${PUBLIC_LISTEN:-443}:8443"]
     depends_on:
       minio: {condition: service_healthy, restart: true} # HAProxy looks up addresses only when it starts

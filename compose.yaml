@@ -69,7 +69,7 @@ services:
     image: ${S3_IMAGE:-pgsty/silo:RELEASE.2026-11-12T00-00-00Z@sha256:c20d112390b9a9ce8c11b8af95ad35bcaa62f4759663c09c936cd8d2b511f329}
     command: [server, /data, --console-address, ":9001"]
     environment:
-      MINIO_ROOT_USER: quorate
+      MINIO_ROOT_USER: &s3-access-key ${S3_ACCESS_KEY:-quorate} # `make env` adds a random one to an older .env
       MINIO_ROOT_PASSWORD: &s3-password ${S3_PASSWORD:?is not set. Run `make env` first}
     volumes:
       # Its image would hand the volume to root; `volumes` has given it to our user.
@@ -143,7 +143,7 @@ services:
     environment:
       <<: *broker
       QUORATE_BLOBS: http://minio:9000/quorate
-      QUORATE_S3_ACCESS_KEY: quorate
+      QUORATE_S3_ACCESS_KEY: *s3-access-key
       QUORATE_S3_SECRET_KEY: *s3-password
       QUORATE_METRICS: "0.0.0.0:9464" # for the profile `metrics`; not published
       QUORATE_KEY_HOLDER: ${KEY_HOLDER:-http://key-holder:7460}

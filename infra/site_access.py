@@ -38,6 +38,7 @@ class SiteAccess:
     certificate: str = ""
     key: str = ""
     key_holder: str = ""
+    s3_access_key: str = field(default_factory=lambda: secrets.token_hex(10), repr=False)
 
     def save(self, folder: Path) -> None:
         """Write `<folder>/access.json`."""

@@ -24,6 +24,7 @@ class Child:
     log: Path
     temporary: Path | None = None
     terminated: bool = False
+    stops_within_s: float = STOPS_WITHIN_S
 
     def ended(self) -> str:
         """How the process ended, with the last line of its log; empty while it runs."""
@@ -40,11 +41,11 @@ class Child:
             self.process.terminate()
             self.terminated = True
 
-    def stop(self, within_s: float = STOPS_WITHIN_S) -> None:
+    def stop(self, within_s: float | None = None) -> None:
         """Send SIGTERM, and SIGKILL if the process does not end in time. Returns when it has ended."""
         self.terminate()
         try:
-            self.process.wait(within_s)
+            self.process.wait(self.stops_within_s if within_s is None else within_s)
         except subprocess.TimeoutExpired:
             self.process.kill()
             self.process.wait()

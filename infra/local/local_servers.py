@@ -27,10 +27,13 @@ from quorate.infra.local.free_ports import free_port, free_ports
 from quorate.schemas.base import digest
 from quorate.schemas.errors import ConfigError
 
-INSTALL = "install {} by your package manager or from conda-forge (conda install valkey-server minio-server)"
+INSTALL = "install {} by your package manager or from conda-forge (conda install valkey-server seaweedfs)"
 ACCESS_KEY = "quorate"
+"""The access key of an S3 that is given none. `quorate up` makes a random one."""
 OWNER = ("Admin", "Read", "List", "Tagging", "Write")
 """The rights of the owner of a SeaweedFS."""
+_WEED_STOPS_WITHIN_S = 2.0
+"""SeaweedFS 4.18 stops its master first, and then waits for it in vain. A kill loses no write that it has answered."""
 
 
 def refuse_windows(what: str) -> None:
@@ -75,7 +78,7 @@ def valkey() -> Path | None:
 
 
 def s3_program() -> Path | None:
-    """The program that starts where no S3 has data yet, or None."""
+    """The program that starts where no S3 has data yet and no site connects, or None."""
     return minio() or weed()
 
 
@@ -124,51 +127,67 @@ def start_s3(
     port: int | None = None,
     secret: str | None = None,
     guests: Mapping[str, Sequence[str]] = MappingProxyType({}),
+    access_key: str = ACCESS_KEY,
+    public: bool = False,
 ) -> S3:
     """Start MinIO with its data in `<folder>/minio`, or SeaweedFS with its data in `<folder>/s3`.
 
-    SeaweedFS is taken if there is no MinIO, or if it already has data there. guests: other users of a SeaweedFS with
-    the same secret, and their rights. Raises ConfigError, StoreError.
+    A folder keeps the store that has data there. A new one gets MinIO, which starts and stops sooner; or SeaweedFS if
+    it is `public`, because MinIO gets no more fixes. Each stands in if the other is not installed.
+    access_key, secret: they may differ from those of the last start. guests: other users of a SeaweedFS with the same
+    secret, and their rights. Raises ConfigError, StoreError.
     """
     secret = secret or secrets.token_hex(24)
-    program = minio()
-    if program is None or (folder / "s3").exists():
-        port, child, ready = _start_weed(folder, port, {ACCESS_KEY: OWNER, **guests}, secret, fds)
+    if _uses_minio(folder, public=public):
+        port, child, ready = _start_minio(folder, port or free_port(), access_key, secret, fds)
     else:
-        port, child, ready = _start_minio(program, folder, port or free_port(), secret, fds)
+        port, child, ready = _start_weed(folder, port, _identities(access_key, secret, guests), fds)
     wait_for(lambda: answers(f"http://127.0.0.1:{port}/{ready}"), child)
-    return S3(child, f"http://127.0.0.1:{port}/quorate", ACCESS_KEY, secret)
+    return S3(child, f"http://127.0.0.1:{port}/quorate", access_key, secret)
 
 
 Started = tuple[int, Child, str]
 """The port of an S3, its process, and the path that answers when it is ready."""
 
 
-def _start_minio(program: Path, folder: Path, port: int, secret: str, fds: Sequence[int]) -> Started:
-    env = {"MINIO_ROOT_USER": ACCESS_KEY, "MINIO_ROOT_PASSWORD": secret, "MINIO_BROWSER": "off", "MINIO_UPDATE": "off"}
+def _uses_minio(folder: Path, *, public: bool) -> bool:
+    if (folder / "s3").exists():
+        return False
+    if (folder / "minio").exists():
+        return True
+    return minio() is not None and not (public and weed())
+
+
+def _start_minio(folder: Path, port: int, access_key: str, secret: str, fds: Sequence[int]) -> Started:
+    program, data = minio(), folder / "minio"
+    if program is None:
+        raise ConfigError(f"the data in {data} need MinIO (minio)", hint="conda install minio-server")
+    env = {"MINIO_ROOT_USER": access_key, "MINIO_ROOT_PASSWORD": secret, "MINIO_BROWSER": "off", "MINIO_UPDATE": "off"}
     env["MINIO_API_ODIRECT"] = "off"  # objects are read soon, so keep them in the page cache; writes are still synced
     command: list[str | Path] = [program, "server", "--quiet", "--address", f"127.0.0.1:{port}"]
-    command += ["--no-compat", (folder / "minio").absolute()]  # no MD5 for ETags: readers check the SHA-256
+    command += ["--no-compat", data.absolute()]  # no MD5 for ETags: readers check the SHA-256
     return port, start("s3", command, folder, env=env, fds=fds), "minio/health/ready"
 
 
-def _start_weed(
-    folder: Path, port: int | None, users: Mapping[str, Sequence[str]], secret: str, fds: Sequence[int]
-) -> Started:
-    program, data = weed(), folder / "s3"
+def _start_weed(folder: Path, port: int | None, identities: str, fds: Sequence[int]) -> Started:
+    """Start `weed server`. `weed mini` would add an admin server without a password, which listens on all addresses."""
+    program, data, config = weed(), folder / "s3", folder / "s3.json"
     if program is None and data.exists():
         raise ConfigError(f"the data in {data} need SeaweedFS (weed)", hint="install it, or remove that folder")
     if program is None:
-        raise ConfigError("no S3 on this machine", hint=INSTALL.format("MinIO"))
+        raise ConfigError("no S3 on this machine", hint=INSTALL.format("SeaweedFS"))
     data.mkdir(parents=True, exist_ok=True)
-    identities = folder / "s3.json"
-    write_whole(identities, _identities(secret, users).encode())
-    s3, master, volume, filer, admin = [port, *free_ports(4, but=port)] if port else free_ports(5)
-    command: list[str | Path] = [program, "mini", f"-dir={data.absolute()}", "-ip=127.0.0.1", "-ip.bind=127.0.0.1"]
-    command += [f"-s3.port={s3}", f"-admin.port={admin}"]  # by default it takes a port that another server may need
-    command += [f"-s3.config={identities.absolute()}", "-webdav=false", "-admin.ui=false", "-s3.port.iceberg=0"]
-    command += ["-master.telemetry=false", f"-master.port={master}", f"-volume.port={volume}", f"-filer.port={filer}"]
-    return s3, start("s3", [*command, *_understood(program, "-s3.port.lance=0")], folder, fds=fds), "healthz"
+    write_whole(config, identities.encode())
+    s3, master, volume, filer = [port, *free_ports(3, but=port)] if port else free_ports(4)
+    command: list[str | Path] = [program, "server", f"-dir={data.absolute()}", "-ip=127.0.0.1", "-ip.bind=127.0.0.1"]
+    command += ["-s3", f"-s3.port={s3}", f"-s3.config={config.absolute()}", "-s3.iam=false", "-s3.port.iceberg=0"]
+    command += ["-filer", f"-filer.port={filer}", "-disableHttp"]  # the filer's pages would ask for no password
+    command += [f"-master.port={master}", "-master.peers=none", "-master.telemetry=false"]
+    command += [f"-volume.port={volume}", "-volume.preStopSeconds=0"]
+    command += ["-volume.max=0", "-master.volumeSizeLimitMB=128"]  # as many small volumes as the disk has room for
+    child = start("s3", [*command, *_understood(program, "-s3.port.lance=0")], folder, fds=fds)
+    child.stops_within_s = _WEED_STOPS_WITHIN_S
+    return s3, child, "healthz"
 
 
 def answers(url: str) -> bool:
@@ -189,8 +208,8 @@ def listens(host: str, port: int) -> bool:
 
 
 def _understood(program: Path, *options: str) -> list[str]:
-    """Those options of `weed mini` that this version has: it ends at once if it is given another."""
-    shown = subprocess.run([program, "mini", "-h"], capture_output=True, encoding="utf-8", check=False)
+    """Those options of `weed server` that this version has: it ends at once if it is given another."""
+    shown = subprocess.run([program, "server", "-h"], capture_output=True, encoding="utf-8", check=False)
     return [option for option in options if option.partition("=")[0] in shown.stdout + shown.stderr]
 
 
@@ -205,8 +224,11 @@ def _pings(path: Path) -> bool:
         return False
 
 
-def _identities(secret: str, actions: Mapping[str, Sequence[str]]) -> str:
-    def identity(name: str) -> dict[str, object]:
-        return {"name": name, "credentials": [{"accessKey": name, "secretKey": secret}], "actions": [*actions[name]]}
+def _identities(access_key: str, secret: str, guests: Mapping[str, Sequence[str]]) -> str:
+    """The users of a SeaweedFS. The owner keeps its name when its key changes, because the bucket belongs to it."""
 
-    return json.dumps({"identities": [identity(name) for name in actions]})
+    def identity(name: str, key: str, rights: Sequence[str]) -> dict[str, object]:
+        return {"name": name, "credentials": [{"accessKey": key, "secretKey": secret}], "actions": [*rights]}
+
+    others = [identity(name, name, rights) for name, rights in guests.items()]
+    return json.dumps({"identities": [identity(ACCESS_KEY, access_key, OWNER), *others]})

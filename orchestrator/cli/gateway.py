@@ -6,6 +6,7 @@ from pathlib import Path
 
 import click
 
+from quorate.infra.local.local_servers import ACCESS_KEY
 from quorate.infra.settings import read
 from quorate.infra.sites.address import HostPort
 from quorate.infra.sites.gateway import Gateway
@@ -14,6 +15,7 @@ from quorate.orchestrator.cli.options import F, together
 from quorate.schemas.errors import ConfigError, SettingsError
 
 PEM = click.Path(dir_okay=False, path_type=Path)
+_KNOWN_KEY = f"warning: anybody can guess the access key {ACCESS_KEY}; use a random one (in containers: `make env`)"
 
 
 gateway_options: Callable[[F], F] = together(
@@ -49,6 +51,8 @@ def gateway(public: str | None, listen: str | None, certificate: Path | None, ke
     made = make_gateway(folder.path, public, listen, certificate, key)
     command = made.command(settings.state, settings.blobs)
     click.echo(f"sites connect to {made.prepare().address}; `quorate site invite NAME` invites one")
+    if settings.s3_access_key == ACCESS_KEY:
+        click.echo(_KNOWN_KEY, err=True)
     os.execv(command[0], command)
 
 

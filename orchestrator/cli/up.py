@@ -6,6 +6,7 @@ all workers, while the servers start.
 """
 
 import re
+import secrets
 import shlex
 import signal
 import sys
@@ -28,6 +29,7 @@ from quorate.infra.access.keyring import FILE as KEYRING
 from quorate.infra.access.permissions import acl_line
 from quorate.infra.access.signatures import POOL
 from quorate.infra.file_locks import locked
+from quorate.infra.local._store_move import move_to_seaweedfs, runs_on_minio
 from quorate.infra.local.child_process import Child, start, wait_for
 from quorate.infra.local.forked_process import FORKS, fork
 from quorate.infra.local.local_flower import USER, Flower
@@ -46,6 +48,10 @@ from quorate.workers import celery_worker
 FOLDER = UP_FOLDER
 READY_S = 900.0
 """Seconds until a worker must be ready. It imports torch first, which takes minutes from a slow disk."""
+_NO_FIXES = (
+    "warning: the object store is MinIO, which gets no more security fixes. Install SeaweedFS (`make servers`, or "
+    "`conda install -c conda-forge seaweedfs`), and start once with `quorate up --move-store`."
+)
 
 
 @dataclass
@@ -101,7 +107,10 @@ class Stack:
 @click.option("--signed", is_flag=True, help="Sign tasks and answers, and let sites be added. --site implies it.")
 @gateway_options
 @click.option("--key-holder", metavar="NAME|URL", help="Invite a key holder, or use the one at this address.")
-def up(workers: int | None, sites: tuple[str, ...], signed: bool, **given: str | Path | None) -> None:
+@click.option("--move-store", is_flag=True, help="First copy this folder's objects from MinIO to SeaweedFS.")
+def up(
+    workers: int | None, sites: tuple[str, ...], signed: bool, move_store: bool = False, **given: str | Path | None
+) -> None:
     """Start Valkey, S3, a key holder, workers, Celery Flower and the service for `quorate submit`, until Ctrl-C.
 
     With --public, sites join by invitation through one TLS port. The folder keeps that address, the options after it,
@@ -117,6 +126,8 @@ def up(workers: int | None, sites: tuple[str, ...], signed: bool, **given: str |
         federation = Federation.prepare(FOLDER, sites, options) if has_keys else None
         if workers is None:
             workers = 0 if federation and federation.gateway else 2
+        if move_store and not _move_store(out, lock, stopped):
+            return
         stack = Stack(FOLDER, lock)
         cleanup.callback(stack.stop)
         cleanup.callback(out.print, "stopping")
@@ -137,6 +148,20 @@ def _remembered(given: dict[str, str | Path | None]) -> dict[str, str]:
     if "key_holder" in options:
         options["key_holder"] = key_holder_option(options["key_holder"])
     return options
+
+
+def _move_store(out: Console, lock: int, stopped: threading.Event) -> bool:
+    """Move from MinIO to SeaweedFS, and say what happened. False after a signal."""
+    if not runs_on_minio(FOLDER):
+        print_lines(out, "nothing to move: this folder does not use MinIO")
+        return True
+    with Status(out, "copying the objects from MinIO to SeaweedFS"):
+        count = move_to_seaweedfs(FOLDER, [lock], stopped.is_set)
+    if count is None:
+        print_lines(out, "stopped: this folder still uses MinIO")
+        return False
+    print_lines(out, f"copied {counted(count, 'object')} to SeaweedFS; you can delete {FOLDER / 'minio'}")
+    return True
 
 
 def _start_all(
@@ -221,7 +246,9 @@ def _start_s3_and_load(stack: Stack, access: SiteAccess | None, *, loads: bool) 
 
     def start_storage() -> S3:
         port, secret = (access.s3_port, access.s3_secret) if access else (None, None)
-        s3 = start_s3(stack.folder, fds=[stack.lock], port=port, secret=secret)
+        key = access.s3_access_key if access else secrets.token_hex(10)
+        public = bool(access and access.public)
+        s3 = start_s3(stack.folder, fds=[stack.lock], port=port, secret=secret, access_key=key, public=public)
         stack.add(s3.child)
         return s3
 
@@ -257,6 +284,8 @@ def _welcome(out: Console, stack: Stack, env: dict[str, str], flower: Flower) ->
         table.add_row("S3", env["QUORATE_BLOBS"])
         table.add_row("Valkey", env["QUORATE_BUS"])
     out.print(table)
+    if public and runs_on_minio(stack.folder):
+        print_lines(out, f"\n{_NO_FIXES}", wrap=out.is_terminal)
 
 
 def _next_steps(federation: Federation | None, sites: tuple[str, ...]) -> list[str]:

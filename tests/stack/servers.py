@@ -29,7 +29,7 @@ def needed(program: T | None, name: str) -> T:
     if program is None and os.environ.get("CI") == "true":
         pytest.fail(f"{name} is missing, and CI must not skip")
     if program is None:
-        pytest.skip(f"{name} is not installed (make servers installs Valkey and MinIO)")
+        pytest.skip(f"{name} is not installed (make servers installs Valkey, MinIO and SeaweedFS)")
     return program
 
 

@@ -19,12 +19,13 @@ from quorate.infra.access.keyring import read_keyring
 from quorate.infra.access.permissions import inbox
 from quorate.infra.local.child_process import Child, start, wait_for
 from quorate.infra.local.free_ports import free_port
+from quorate.infra.local.local_servers import weed
 from quorate.infra.site_access import read_environment
 from quorate.infra.sites.certificates import private_certificate
 from quorate.infra.sites.events import EVENTS
 from quorate.infra.sites.invitation import Invitation, read_invitation
 from quorate.infra.sites.joining import CREDENTIALS, JOIN, NewKey
-from tests.stack.servers import eventually, needs_haproxy
+from tests.stack.servers import eventually, needed, needs_haproxy
 from tests.support.site_images import write_site_images
 from tests.support.up_process import said, up
 
@@ -265,6 +266,13 @@ def test_a_rotated_key_holder_joins_again_and_is_out_when_it_is_removed(coordina
     coordinator.type("quorate site remove second")
     assert "used elsewhere or withdrawn" in coordinator.type("quorate join", "second", status=2)
     assert not (coordinator.keys / "sites/second.invitation").exists()
+
+
+def test_a_new_coordinator_has_seaweedfs_and_a_random_access_key(coordinator: Coordinator) -> None:
+    needed(weed(), "SeaweedFS")
+    assert (coordinator.keys / "s3").exists() and not (coordinator.keys / "minio").exists()
+    assert re.fullmatch("[0-9a-f]{20}", read_environment(coordinator.keys / "env")["QUORATE_S3_ACCESS_KEY"])
+    assert "warning" not in said(coordinator.root / "coordinator")
 
 
 def test_the_settings_name_the_public_address_and_the_invited_key_holder(coordinator: Coordinator) -> None:

@@ -1,3 +1,4 @@
+import json
 import signal
 import subprocess
 import sys
@@ -6,8 +7,10 @@ from pathlib import Path
 import pytest
 
 from quorate.infra.local import local_servers
+from quorate.infra.local._store_move import move_to_seaweedfs
 from quorate.infra.local.child_process import start, wait_for
 from quorate.infra.local.free_ports import free_port, free_ports, is_free
+from quorate.infra.site_access import site_access
 from quorate.schemas.errors import ConfigError, StoreError
 from tests.stack.servers import needed
 
@@ -77,3 +80,58 @@ def test_a_stack_with_its_data_in_a_seaweedfs_does_not_go_on_with_an_empty_minio
     (tmp_path / "s3").mkdir()
     with pytest.raises(ConfigError, match=r"the data in .*s3 need SeaweedFS"):
         local_servers.start_s3(tmp_path)
+
+
+def install(monkeypatch: pytest.MonkeyPatch, programs: str) -> None:
+    monkeypatch.setattr(local_servers, "installed", lambda name: Path(name) if name in programs.split() else None)
+
+
+def test_a_stack_with_its_data_in_a_minio_does_not_go_on_with_an_empty_seaweedfs(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    install(monkeypatch, "weed")
+    (tmp_path / "minio").mkdir()
+    with pytest.raises(ConfigError, match=r"the data in .*minio need MinIO"):
+        local_servers.start_s3(tmp_path, public=True)
+    assert not (tmp_path / "s3").exists()
+
+
+@pytest.mark.parametrize(
+    ("programs", "data", "public", "started"),
+    [
+        ("minio weed", "", True, "weed"),
+        ("minio weed", "", False, "minio"),
+        ("minio", "", True, "minio"),
+        ("weed", "", False, "weed"),
+        ("minio weed", "minio", True, "minio"),
+        ("minio weed", "s3", False, "weed"),
+        ("minio weed", "minio s3", False, "weed"),
+    ],
+)
+def test_a_new_public_stack_prefers_seaweedfs_and_any_other_keeps_its_store(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, programs: str, data: str, *, public: bool, started: str
+) -> None:
+    install(monkeypatch, programs)
+    monkeypatch.setenv("PATH", str(tmp_path / "empty"))  # so the error names the program that would have started
+    for name in data.split():
+        (tmp_path / name).mkdir()
+    with pytest.raises(FileNotFoundError, match=started):
+        local_servers.start_s3(tmp_path, public=public)
+
+
+def test_a_move_without_seaweedfs_says_how_to_install_it(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    install(monkeypatch, "minio")
+    with pytest.raises(ConfigError, match=r"needs SeaweedFS.*conda install"):
+        move_to_seaweedfs(tmp_path, [], lambda: False)
+
+
+def test_an_earlier_folder_gets_an_access_key_of_its_own_and_keeps_it(tmp_path: Path) -> None:
+    redis_port, s3_port = free_ports(2)
+    earlier = {"redis_port": redis_port, "s3_port": s3_port, "password": "p", "s3_secret": "s"}
+    found = []
+    for folder in (tmp_path / "a", tmp_path / "b"):
+        folder.mkdir()
+        (folder / "access.json").write_text(json.dumps(earlier))
+        found.append(site_access(folder))
+        assert site_access(folder) == found[-1] and found[-1].s3_secret == "s"
+    assert len({"quorate", *(access.s3_access_key for access in found)}) == 3

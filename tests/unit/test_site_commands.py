@@ -78,6 +78,15 @@ def test_the_gateway_starts_haproxy_with_the_servers_and_a_certificate_for_its_a
     check_certificate(folder / "server.pem", "hub.example", read_invitation(keys.invitation_of("north")).ca)
 
 
+@pytest.mark.parametrize("key", ["quorate", "0f3a9c"])
+def test_the_gateway_warns_of_the_access_key_that_every_stack_once_had(
+    operator: dict[str, str], execv: MagicMock, key: str
+) -> None:
+    words = ("gateway", "--public", "hub.example", "--listen", f"127.0.0.1:{free_port()}")
+    said = quorate(*words, **operator | {"QUORATE_S3_ACCESS_KEY": key}).stderr
+    assert ("`make env`" in said) == (key == "quorate") and execv.called
+
+
 @pytest.mark.parametrize(
     ("words", "env", "says"),
     [
