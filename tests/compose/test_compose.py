@@ -36,7 +36,7 @@ def run(*command: str, timeout_s: float = 300, check: bool = True) -> str:
     """Standard output of a command in the checkout; what it said is in the failure."""
     # Ports 0: whatever is free, so that a stack of the developer's own may run beside this one.
     own = {"COMPOSE_PROJECT_NAME": PROJECT, "QUORATE_IMAGE": "quorate:test", "FLOWER_PORT": "0", "S3_CONSOLE_PORT": "0"}
-    own |= {"REDIS_PORT": "0", "S3_PORT": "0"}
+    own |= {"REDIS_PORT": "0", "S3_PORT": "0", "S3_ACCESS_KEY": f"key-{os.getpid()}"}
     done = subprocess.run(
         command,
         check=False,
