@@ -58,7 +58,7 @@ backend s3
   # Workers write only into these folders. Commits and the loop's other records are JSON, and no upload is.
   acl reads method GET
   acl writes method PUT
-  acl upload path_reg '^/[^/]+/runs/[^/]+/(updates|private|personal|start)/'
+  acl upload path_reg '^/[^/]+/runs/[^/]+/(updates|private|personal|own_model|start)/'
   acl record path_end .json
   http-request deny unless reads || writes upload !record
   # The parameters of a signature, in the order of the signer, and each at most once.

@@ -6,11 +6,13 @@ from pathlib import Path
 import click
 
 from quorate.infra import logs
+from quorate.infra.safetensors_header import read_metadata
 from quorate.orchestrator import formatting
 from quorate.orchestrator.api.starting_message import print_starting
 from quorate.orchestrator.cli.options import EXPERIMENT, REPORT_JSON, RUN_NAME, SEEDS, SET, VERBOSE
 from quorate.orchestrator.reports import plain_text
-from quorate.schemas.errors import ConfigError
+from quorate.orchestrator.storage.run_folder import ADAPTER
+from quorate.schemas.errors import CodecError, ConfigError
 from quorate.schemas.report import Report
 
 
@@ -93,3 +95,12 @@ def print_result(report: Report, folder: Path, *, as_json: bool, verbose: bool =
     else:
         plain_text.print_summary(report, folder, console)
     plain_text._print_sentences(plain_text.closing_lines(report).splitlines(), console)
+    if report.status == "finished" and _has_model_for_visitors(folder):
+        formatting.print_lines(console, "for the images of a site that took no part, predict with --group visitors")
+
+
+def _has_model_for_visitors(folder: Path) -> bool:
+    try:
+        return "inner_blocks" in read_metadata(folder / ADAPTER)
+    except (OSError, CodecError):  # the folder of a run that ended elsewhere may not be here
+        return False

@@ -4,6 +4,7 @@ Arithmetic only: decides neither when a round closes nor what it counts, and sto
 """
 
 from collections.abc import Mapping
+from contextlib import nullcontext
 from dataclasses import dataclass, replace
 
 from quorate.orchestrator.engine.admission import Admission
@@ -11,6 +12,7 @@ from quorate.orchestrator.engine.protected_rounds import ProtectedRounds
 from quorate.orchestrator.engine.run_state import RunState
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.storage.commits import Commits
+from quorate.orchestrator.storage.lease import Lease
 from quorate.schemas.errors import AggregationError
 from quorate.schemas.run_records import Accepted
 from quorate.workers.method import State
@@ -22,13 +24,14 @@ from quorate.workers.training import one_thread
 
 @dataclass(eq=False)
 class Aggregation:
-    """Runs the aggregator and the method's merge."""
+    """Runs the aggregator and the method's merge. lease: is kept while a large merge runs."""
 
     plan: Plan
     commits: Commits
     state: RunState
     admission: Admission
     protected: ProtectedRounds | None = None
+    lease: Lease | None = None
 
     def __post_init__(self) -> None:
         self.spec = self.plan.experiment.rounds
@@ -38,7 +41,8 @@ class Aggregation:
     def merge(self, counted: list[Accepted]) -> State:
         """The next model from the counted updates, which are added in the order given. Raises AggregationError."""
         protected, version = self.protected, self.state.version + 1
-        merged = protected.merge(counted, self.admission.tensors) if protected else self._fold(counted)
+        with self.lease.keep_alive(sum(a.update.size for a in counted)) if self.lease else nullcontext():
+            merged = protected.merge(counted, self.admission.tensors) if protected else self._fold(counted)
         if not all(is_finite(t) for tensors in merged.tensors.values() for t in tensors.values()):
             raise AggregationError(f"version {version} is not finite", hint="lower rounds.server_lr")
         if nowhere := sorted(set(merged.assignment.values()) - set(merged.tensors)):

@@ -58,7 +58,7 @@ class Loop:
         )  # fmt: skip
         self.protected = ProtectedRounds(plan, state, runtime, lease) if plan.experiment.is_protected else None
         self.admission = Admission(plan, commits, state, simulator, self.protected)
-        aggregation = Aggregation(plan, commits, state, self.admission, self.protected)
+        aggregation = Aggregation(plan, commits, state, self.admission, self.protected, lease)
         self.versions = Versions(plan, commits, state, self.admission, aggregation, protected=self.protected)
         self.refinement = Refinement(plan, runtime.blobs, state, aggregation, instant=self.virtual)
         self.publisher = Publisher(self.run, plan.experiment, runtime.blobs, runtime.bus)

@@ -140,7 +140,7 @@ def export(
         card = model_card.CardData(
             _shown(adapter.facts), report, tuple(events), tag, size(adapter.tensors), is_personal, tuple(clients),
             model.module.cached, onnx_model.write(model, part / "model.onnx") if onnx else None,
-            fit_of(_export.preprocessing(model.features.backbone)),
+            fit_of(_export.preprocessing(model.features.backbone)), group == VISITORS and not adapter.facts.group,
         )  # fmt: skip
         (part / "README.md").write_text(model_card.write(card), encoding="utf-8")
     return card.personal_note

@@ -12,6 +12,7 @@ from typing import Any
 
 from quorate import __version__
 from quorate.orchestrator.export import _card_verdict
+from quorate.orchestrator.export._card_audience import for_whom
 from quorate.orchestrator.export._markdown import code, table, text
 from quorate.orchestrator.formatting import percent, size
 from quorate.orchestrator.privacy.budget import group_epsilon
@@ -95,6 +96,7 @@ class CardData:
     is_personal: whether clients may have personal models. clients: those whose personal models are in the export.
     is_cached: whether the method learns from features and does not change the image tower.
     onnx_difference: between onnxruntime and torch, if the export has an ONNX model. fit: the one in force.
+    is_for_visitors: whether this is the head on the embedding of a run with inner blocks.
     """
 
     facts: AdapterFacts
@@ -107,6 +109,7 @@ class CardData:
     is_cached: bool = True
     onnx_difference: float | None = None
     fit: Fit | None = None
+    is_for_visitors: bool = False
 
     @property
     def site(self) -> str:
@@ -171,7 +174,10 @@ def _use(card: CardData) -> list[str]:
         ("`adapter.safetensors`", "the tensors and their metadata, for `quorate predict`"),
         ("`config.json`", "classes in the order of the probabilities, prompts, method, backbone, preprocessing"),
         ("`decoding/`", f"reads images exactly as in training; {DECODING_NEEDS}"),
+        ("`encoder.py`", "computes the features of an image exactly as in training"),
     ]
+    if card.facts.inner_blocks and not card.facts.client:
+        rows.append(("`visitors/`", "the same files for the model for sites that took no part"))
     if card.onnx_difference is not None:
         checked = f"on drawn test pictures onnxruntime differs from torch by {card.onnx_difference:.1g} at most"
         rows.append(("`model.onnx`", f"preprocessed `images` to `{output}`, image tower included; {checked}"))
@@ -182,6 +188,7 @@ def _use(card: CardData) -> list[str]:
     requirements = " ".join(f"{name}=={version(name).partition('+')[0]}" for name in LIBRARIES)  # without `+cpu`
     return [
         "## Use",
+        *for_whom(card.facts, is_for_visitors=card.is_for_visitors),
         f"```sh\npip install {requirements}\npython load.py IMAGE_OR_FOLDER...{usage}\n```",
         table(("file", "content"), rows),
         *([FITS[card.fit]] if card.fit else []),

@@ -68,7 +68,8 @@ class InvitedKeyHolder(RemoteKeyHolder):
         """As KeyHolder. Raises ConfigError at the first update if the sum would be too long."""
         if 4 * request.terms.length > self._max_bytes:
             message = f"an invited key holder takes updates of at most {self._max_bytes >> 20} MiB"
-            raise ConfigError(message, hint="train a smaller adapter, or use `quorate key-holder serve`")
+            hint = "train a smaller adapter, leave out model.inner_blocks, or use `quorate key-holder serve`"
+            raise ConfigError(message, hint=hint)
         super().check(request)
 
     def _request(self, path: str, body: bytes | None) -> tuple[int, bytes]:

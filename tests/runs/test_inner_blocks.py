@@ -3,6 +3,7 @@
 import json
 import runpy
 import sys
+import threading
 from pathlib import Path
 
 import numpy as np
@@ -15,9 +16,12 @@ from safetensors.torch import save_file
 from torch.nn import functional
 
 import quorate
+from quorate.orchestrator.cli.run import print_result
 from quorate.orchestrator.export import bundle
+from quorate.orchestrator.storage import lease
 from quorate.schemas.errors import ConfigError
 from quorate.workers.inference.adapter_file import read_adapter
+from quorate.workers.methods.logistic import Logistic
 from quorate.workers.models._inner_blocks import InnerBlocks, WithStatistics, inner_blocks
 from quorate.workers.models.open_clip import OpenClip
 from quorate.workers.models.small import Small
@@ -117,6 +121,26 @@ def test_an_owner_that_took_no_part_gets_the_model_of_a_run_without_inner_blocks
     assert wide.details.accuracy.held_out["striped"].final == pytest.approx(share_right(visitors, "striped"))
 
 
+def test_the_commands_say_which_model_is_for_whom(wide, narrow, capsys):
+    for result in (wide, narrow):
+        print_result(result.details, result.folder, as_json=False)
+        assert ("--group visitors" in capsys.readouterr().out) == (result is wide)
+
+
+def test_the_lease_is_kept_while_a_large_merge_runs(monkeypatch):
+    renewed, save, merge = threading.Event(), lease.Lease._save, Logistic.merge
+
+    def waiting(*arguments):
+        renewed.clear()
+        assert renewed.wait(120), "nothing renews the lease"
+        return merge(*arguments)
+
+    monkeypatch.setattr(lease, "LARGE_BYTES", 1000)
+    monkeypatch.setattr(lease.Lease, "_save", lambda self: (save(self), renewed.set()))
+    monkeypatch.setattr(Logistic, "merge", waiting)
+    assert run(rounds={"versions": 1, "in_flight": 2, "quorum": 2, "floor": 2}, evaluate={}).details.version == 1
+
+
 def test_another_method_takes_the_embedding_from_the_same_cache(wide):
     other = run(method="fedavg", evaluate={})
     assert other.details.encodes == 0
@@ -163,6 +187,9 @@ def test_the_export_its_model_for_visitors_and_onnx_predict_the_same(wide, narro
     (found,) = onnxruntime.InferenceSession(exported / "model.onnx").run(None, {"images": pixels.numpy()})
     np.testing.assert_allclose(found, wide.predict_proba(file), atol=5e-3)
     np.testing.assert_allclose(wide.model(pixels), wide.predict_proba(file), atol=1e-3)
+    assert "is for the owners that trained it" in (exported / "README.md").read_text()
+    alone = quorate.load(wide.folder, group="visitors").export("for-visitors")
+    assert "is for sites that took no part" in (alone / "README.md").read_text()
 
 
 @pytest.mark.parametrize(

@@ -124,7 +124,10 @@ class TestRules:
     @pytest.mark.parametrize(
         "key",
         [
-            *(keys.upload("a.B-1_", kind, "v0-x.y-0", 2, "x.json") for kind in (*keys.UPLOADS, "personal")),
+            *(
+                keys.upload("a.B-1_", kind, "v0-x.y-0", 2, "x.json")
+                for kind in (*keys.UPLOADS, "personal", "own_model")
+            ),
             keys.upload("joint", "updates", "v0-north-0", 1, keys.STACK),
             keys.start("joint", "v0-describe-north", 1),
         ],

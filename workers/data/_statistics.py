@@ -38,5 +38,5 @@ class UnitParts(nn.Module):
     def in_place(self, x: torch.Tensor) -> torch.Tensor:
         """The same without a copy of all features."""
         for rows in torch.split(x, 1024):
-            rows.copy_(self(rows))
+            rows.copy_(self.forward(rows))
         return x

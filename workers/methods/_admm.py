@@ -11,7 +11,7 @@ across features (Distributed Optimization and Statistical Learning via ADMM, sec
 """
 
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import reduce
 from itertools import product
 
@@ -75,17 +75,46 @@ class Penalty:
         return functional.pad(self.whitened * covariance + torch.diag(ridge.expand(len(mean))), (0, 1, 0, 1))
 
 
+class Regression:
+    """Fits one part's head to any targets: the W with the least rho |Z W - T|^2 + penalty(W - prior W0).
+
+    It keeps a factored matrix for each penalty. gram: Z^T Z. start: W0, (K, D + 1).
+    """
+
+    def __init__(
+        self, gram: torch.Tensor, start: torch.Tensor, penalties: Sequence[Penalty], *, standardised: bool
+    ) -> None:
+        self.gram, self.start, self._systems = gram, start, []
+        mean = gram[-1] / gram[-1, -1]
+        for penalty in penalties:
+            pull = penalty.matrix(gram, standardised=standardised)
+            matrix = penalty.rho * gram + pull + BIAS_PENALTY * torch.outer(mean, mean)
+            self._systems.append((penalty.rho, start @ pull, torch.linalg.lu_factor_ex(matrix)))
+
+    def heads(self, products: torch.Tensor, priors: Sequence[float]) -> torch.Tensor:
+        """The W of each pair of a penalty and a prior, from its Z^T T. Both are (K, C, D + 1)."""
+        heads, weights = [], torch.tensor(priors, dtype=torch.float64)
+        for (rho, pulled, factors), some in zip(self._systems, torch.split(products, len(priors), 1), strict=True):
+            wanted = rho * some + weights[:, None] * pulled[:, None]
+            heads.append(
+                torch.linalg.lu_solve(factors.LU, factors.pivots, wanted.flatten(0, 1).T).T.reshape(wanted.shape)
+            )
+        return torch.cat(heads, dim=1)
+
+
 @dataclass(frozen=True)
 class Solver:
     """Trains a candidate for each pair of a penalty and a weight of the prior, on the first parts of the features.
 
     widths: of these parts. The first is the embedding; the others are standardised. prefix: of its tensors' names.
+    regressions: the last ones that it made, which only save time. The moments change only when a new client counts.
     """
 
     penalties: tuple[Penalty, ...]
     priors: tuple[float, ...]
     widths: tuple[int, ...]
     prefix: str = ""
+    regressions: dict[str, Regression] = field(default_factory=dict, compare=False)
 
     @property
     def grid(self) -> list[tuple[Penalty, float]]:
@@ -136,10 +165,14 @@ class Solver:
 
     def fit(self, grams: Parts, sums: Tensors, start: Parts) -> Parts:
         """The candidates that fit the targets best. grams: Z^T Z of each part. start: as for `first_heads`."""
-        return [
-            self._fit_part(grams[part], sums[name], start[part], standardised=part > 0).float()
-            for part, name in enumerate(self.names(PRODUCTS))
-        ]
+        heads = []
+        for part, name in enumerate(self.names(PRODUCTS)):
+            known = self.regressions.get(name)
+            if not (known and torch.equal(known.gram, grams[part]) and torch.equal(known.start, start[part])):
+                known = Regression(grams[part], start[part], self.penalties, standardised=part > 0)
+                self.regressions[name] = known
+            heads.append(known.heads(sums[name], self.priors).float())
+        return heads
 
     def _step(
         self, targets: torch.Tensor, logits: torch.Tensor, y: torch.Tensor, weights: torch.Tensor
@@ -153,19 +186,6 @@ class Solver:
         reflected = 2 * logits - targets
         mean = reflected.mean(dim=0)
         return targets + RELAXATION * (reflected - mean + proximal_logits(mean, labels, sizes) - logits)
-
-    def _fit_part(
-        self, gram: torch.Tensor, products: torch.Tensor, start: torch.Tensor, *, standardised: bool
-    ) -> torch.Tensor:
-        """Each candidate's W (K, C, D + 1) with the least rho |Z W - T|^2 + penalty(W - prior W0)."""
-        priors, mean = torch.tensor(self.priors, dtype=torch.float64), gram[-1] / gram[-1, -1]
-        heads = []
-        for penalty, some in zip(self.penalties, torch.split(products, len(priors), 1), strict=True):
-            pull = penalty.matrix(gram, standardised=standardised)
-            matrix = penalty.rho * gram + pull + BIAS_PENALTY * torch.outer(mean, mean)
-            wanted = penalty.rho * some + priors[:, None] * (start @ pull)[:, None]
-            heads.append(torch.linalg.solve_ex(matrix, wanted.flatten(0, 1).T).result.T.reshape(wanted.shape))
-        return torch.cat(heads, dim=1)
 
 
 def proximal_logits(logits: torch.Tensor, labels: torch.Tensor, sizes: torch.Tensor) -> torch.Tensor:

@@ -111,14 +111,17 @@ class Logistic(Method):
     )
     costs = (
         "Clients: one pass over their features per update; they keep one number for each image, class and candidate. "
-        "The orchestrator: one linear system per penalty and version. With hundreds of classes, name fewer candidates."
+        "The orchestrator: one linear system per penalty, which it factors again when a new client counts. With "
+        "hundreds of classes, name fewer candidates."
     )
     sends = (
-        "Up, once: the numbers of images per class, and the D^2 / 2 second moments of the features. With fewer than D "
-        "images in a sum, these show whether a given image was among them. Up, in each round and for each candidate: "
-        "a weighted sum of the features per class, and one validation score. The sums show about the mean feature of "
-        "each class, which for a class of one image is that image's feature. With `secure_aggregation` the "
-        "orchestrator sees all this only summed over clients. Down: the candidates."
+        "Up, once: the numbers of images per class, and the second moments of the features. Up, in each round and for "
+        "each candidate: a weighted sum of the features per class, and one validation score. Somebody who has an image "
+        "can tell from these sums whether it was trained on, and read its label. That is certain in a sum of a few "
+        "hundred images. With more images it fades, but does not end, and with `model.inner_blocks` it fades more "
+        "slowly. The sums also show about the mean feature of each class. With `secure_aggregation` the orchestrator "
+        "sees the same, but only in the sum over all clients. Privacy per image or group prevents it. Down: the "
+        "candidates."
     )
     paper = (
         "Goldstein et al., Unwrapping ADMM: Efficient Distributed Computing via Transpose Reduction, arXiv 1504.02147"
@@ -164,6 +167,7 @@ class Logistic(Method):
         super().__init__(params)
         self.penalties = [*map(Penalty, params.penalties), *(Penalty(whitened=w) for w in params.whitened_penalties)]
         self.grid = list(product(self.penalties, params.priors))
+        self._regressions: dict[str, _admm.Regression] = {}
 
     def build(self, setting: Setting, group: str, generator: torch.Generator) -> nn.Module:
         """The head, which starts as zero-shot."""
@@ -231,10 +235,10 @@ class Logistic(Method):
 
     def _solvers(self, widths: tuple[int, ...]) -> list[_admm.Solver]:
         """The one on the embedding, and one on all parts of the feature if there are several."""
-        solvers = [_admm.Solver(tuple(self.penalties), self.params.priors, widths[:1])]
+        solvers = [_admm.Solver(tuple(self.penalties), self.params.priors, widths[:1], "", self._regressions)]
         if widths[1:]:
             penalties = tuple(map(Penalty, self.params.inner_penalties))
-            solvers.append(_admm.Solver(penalties, self.params.priors[:1], widths, INNER))
+            solvers.append(_admm.Solver(penalties, self.params.priors[:1], widths, INNER, self._regressions))
         return solvers
 
 
