@@ -30,12 +30,12 @@ def with_image_size(size: int) -> dict[str, Any]:
 
 @pytest.fixture(scope="module")
 def tensors(tmp_path_factory: pytest.TempPathFactory) -> Tensors:
-    """The state dict of `small`, beside which open_clip knows `small-64` for images of 64 pixels."""
-    folder = tmp_path_factory.mktemp("small")
-    for name, size in (("small", 32), ("small-64", 64)):
+    """The state dict of `narrow`, beside which open_clip knows `narrow-64` for images of 64 pixels."""
+    folder = tmp_path_factory.mktemp("narrow")
+    for name, size in (("narrow", 32), ("narrow-64", 64)):
         (folder / f"{name}.json").write_text(json.dumps(with_image_size(size)))
         open_clip.add_model_config(folder / f"{name}.json")
-    return state("small")
+    return state("narrow")
 
 
 def state(name: str) -> Tensors:
@@ -45,12 +45,12 @@ def state(name: str) -> Tensors:
     return found
 
 
-def backbone(weights: Path, model: str = "small") -> Any:
+def backbone(weights: Path, model: str = "narrow") -> Any:
     params = {"model": model, "weights": str(weights), "quick_gelu": False}
     return load("quorate.workers.models", Choice(name="open_clip", params=params))
 
 
-def refusal(weights: Path, model: str = "small") -> str:
+def refusal(weights: Path, model: str = "narrow") -> str:
     """The one line with which weights are refused before anything is built."""
     found = backbone(weights, model)
     with pytest.raises(ConfigError) as caught:
@@ -91,10 +91,10 @@ def test_safetensors_under_another_ending_are_read(tensors: Tensors, tmp_path: P
 
 
 def test_weights_of_another_resolution_are_refused_with_the_right_name(tensors: Tensors, tmp_path: Path) -> None:
-    save_file(state("small-64"), tmp_path / "w.safetensors")
+    save_file(state("narrow-64"), tmp_path / "w.safetensors")
     said = refusal(tmp_path / "w.safetensors")
-    assert "for images of 64 pixels, not 32 (use model: small-64)" in said
-    backbone(tmp_path / "w.safetensors", "small-64").check_weights()
+    assert "for images of 64 pixels, not 32 (use model: narrow-64)" in said
+    backbone(tmp_path / "w.safetensors", "narrow-64").check_weights()
 
 
 def test_a_folder_whose_config_says_another_resolution_is_refused(tensors: Tensors, tmp_path: Path) -> None:
@@ -117,7 +117,7 @@ def test_weights_of_another_architecture_are_refused_with_the_first_difference(
     said = refusal(tmp_path / "w.pt", "ViT-B-32")
     assert "do not fit ViT-B-32: positional_embedding is 16 x 16, not 77 x 512 (use model: " in said
     torch.save({k: v for k, v in tensors.items() if k != "visual.proj"}, tmp_path / "less.pt")
-    assert "do not fit small: visual.proj is missing" in refusal(tmp_path / "less.pt")
+    assert "do not fit narrow: visual.proj is missing" in refusal(tmp_path / "less.pt")
 
 
 class Model(torch.nn.Linear):
