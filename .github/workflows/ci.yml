@@ -2,10 +2,13 @@ name: ci
 on:
   push: {branches: [main]}
   pull_request:
+  schedule: [{cron: "17 2 * * *"}]
+  workflow_dispatch:
 permissions: {contents: read}
 
 jobs:
   make:
+    if: github.event_name != 'schedule'
     name: ${{ matrix.target }} (${{ matrix.python }})
     runs-on: ubuntu-latest
     timeout-minutes: 40
@@ -27,3 +30,17 @@ jobs:
         with: {init-shell: none}
       - run: make servers
       - run: make ${{ matrix.target }}
+      - uses: actions/upload-artifact@v4  # the time of each test
+        if: always()
+        with: {name: "${{ matrix.target }}-${{ matrix.python }}", path: test-results, if-no-files-found: ignore}
+
+  exhaustive:  # all points and cases of which the jobs above take a sample
+    if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
+    runs-on: ubuntu-latest
+    timeout-minutes: 60
+    env: {CI: "true"}
+    steps:
+      - uses: actions/checkout@v4
+      - uses: actions/setup-python@v5
+        with: {python-version: "3.11"}
+      - run: make test-exhaustive

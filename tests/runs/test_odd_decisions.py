@@ -8,6 +8,7 @@ from tests.support.mutations import mutants
 from tests.support.stage import Stage
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("part", range(4))
 def test_damaged_decisions_never_end_a_replay(part: int) -> None:
     for seed in range(100 * part, 100 * part + 100):
@@ -24,8 +25,11 @@ def test_damaged_decisions_never_end_a_replay(part: int) -> None:
         again = stage.loop("second")
         again.replay()
         steps = 0
-        while again.step() and steps < 60:
+        while again.step():
             steps += 1
+            assert steps < 60, f"the run does not end with seed {seed}"
             while stage.world.bus.queue:
                 stage.world.says(stage.world.works(stage.world.bus.queue.pop(0), "well"))
             stage.world.passes(1.0)
+        last = stage.commits.last()
+        assert last is not None and last.version == 3, f"the run ends too early with seed {seed}"
