@@ -12,7 +12,7 @@ from quorate.orchestrator.api.encoding_time import encoding_time
 from quorate.orchestrator.api.findings import Findings
 from quorate.orchestrator.api.image_shapes import describe_shapes
 from quorate.orchestrator.api.leak_checks import leak_warnings
-from quorate.orchestrator.experiment import preflight, starting_model
+from quorate.orchestrator.experiment import _earlier_classes, preflight, starting_model
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.experiment.privacy_rules import privacy_warnings
 from quorate.orchestrator.formatting import counted, path_text
@@ -57,6 +57,8 @@ def check_experiment(plan: Plan, environment: Settings, findings: Findings) -> N
             findings.warnings += data_warnings(images, owners)
             if earlier := starting_model.earlier_run(experiment):
                 owners = _owners_after(earlier, Splitter(experiment.data, experiment.seed), images, findings)
+                facts = starting_model.read(str(experiment.start_from)).facts
+                findings.warnings += _earlier_classes.warnings(facts, experiment, plan.method, owners.classes)
             classes, paths = starting_model.classes_of(experiment, owners.classes), images.paths
             _check_images(owners, findings, status, decoded=experiment.data.params.get("on_unreadable") == "skip")
             findings.problems += preflight.data_problems(experiment, owners)

@@ -5,6 +5,7 @@ A run that has a version already continues with a replay instead (engine.replay)
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import contextmanager
+from dataclasses import replace
 from functools import cached_property, partial
 
 import torch
@@ -21,7 +22,7 @@ from quorate.orchestrator.engine.registration import (
     read_description,
 )
 from quorate.orchestrator.engine.startup_tasks import StartupTasks
-from quorate.orchestrator.experiment import starting_model
+from quorate.orchestrator.experiment import _earlier_classes, starting_model
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.experiment.preflight import needs_all_sites
 from quorate.orchestrator.experiment.privacy_rules import privacy_warnings
@@ -89,6 +90,7 @@ class Startup:
             self.journal.record("warned", self.clock.now(), 0, reason=reason)
         ref = self.commits.put_setting(canonical(setting))
         state = self.start_from(self.init(ref, descriptions), setting)
+        state = self._with_earlier_classes(state, setting, descriptions)
         if encodes_first(self.plan) and not self.virtual:
             self._encode(ref, descriptions)
         models = {group: self.commits.put_model(0, tensors) for group, tensors in state.tensors.items()}
@@ -97,6 +99,7 @@ class Startup:
             run=self.run, version=0, at=self.clock.now(), began=self.clock.now(), setting=ref,
             descriptions=descriptions, open=self.missing, models={0: models}, assignment=dict(state.assignment),
             cursor=self.tasks.cursor, selector=self.plan.selector.dump(), refused=self.tasks.refused,
+            server=self.commits.put_model(0, state.server) if state.server else None,
             journal=self.commits.put_journal(0, self.journal.events),
         )  # fmt: skip
         try:
@@ -253,6 +256,19 @@ class Startup:
         for reason in starting_model.warnings(adapter, experiment.seed, self.plan.method, experiment.model.prompts):
             self.journal.record("warned", self.clock.now(), 0, reason=reason)
         return state
+
+    def _with_earlier_classes(self, state: State, agreed: Setting, descriptions: tuple[Description, ...]) -> State:
+        """Version 0 with what keeps the classes of `start_from`. Warns of those that the data lack."""
+        experiment, method = agreed.experiment, self.plan.method
+        if experiment.start_from is None:
+            return state
+        with self._failing_the_run():
+            facts = starting_model.read(experiment.start_from).facts
+        earlier = _earlier_classes.stored_state(facts, experiment, method, self.runtime.blobs)
+        found = classes_of(descriptions)
+        for reason in _earlier_classes.warnings(facts, experiment, method, found, lacks_sums=earlier is None):
+            self.journal.record("warned", self.clock.now(), 0, reason=reason)
+        return replace(state, server=_earlier_classes.server_tensors(facts, agreed.classes or (), method, earlier))
 
     @cached_property
     def _earlier(self) -> EarlierRun | None:

@@ -6,7 +6,7 @@ With `model.inner_blocks` a second solver works on the embedding and the statist
 is trained all the same: it serves sites that took no part, and the owners too if it validates better.
 """
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from itertools import product
 from typing import Annotated, Literal
@@ -21,7 +21,7 @@ from quorate.schemas.base import Frozen
 from quorate.schemas.messages import ALL
 from quorate.workers.adapters.linear import LinearHead
 from quorate.workers.method import INNER, SOLVER, Client, Examples, Method, State, Traits, Update, added
-from quorate.workers.methods import _admm
+from quorate.workers.methods import _admm, _class_means, _stand_ins
 from quorate.workers.methods._admm import (  # noqa: F401  earlier releases had them all here
     BIAS_PENALTY,
     CHUNK,
@@ -221,17 +221,35 @@ class Logistic(Method):
         """Add the changes to the sums, fit each candidate to its targets, and choose the best."""
         model, widths = dict(state.tensors[ALL]), _widths(state.tensors[ALL])
         solvers = self._solvers(widths)
-        sums = added(state.server or _priors(solvers, model), folded[ALL])
-        triangles = (sums[GRAM], *sums.get(_INNER_GRAM, ()))
-        grams = [symmetric(triangle, width + 1) for triangle, width in zip(triangles, widths, strict=True)]
+        is_first = START not in state.server
+        sums = added(state.server | (_priors(solvers, model) if is_first else {}), folded[ALL])
+        grams, starts = _grams(sums, widths), [[sums[name] for name in solver.names(START)] for solver in solvers]
+        counts = sums[COUNTS].round()
+        sums = _stand_ins.drawn(sums, counts, grams, starts)
         for solver in solvers:
-            candidates = solver.fit(grams, sums, [sums[name] for name in solver.names(START)])
+            heads = solver.first_heads(_start(solver, model)) if is_first else _candidates(solver, model)
+            sums = _stand_ins.advanced(sums, counts, solver, heads, model["solver.class_weights"])
+        totals, grams = _stand_ins.included(sums, grams)
+        for solver, start in zip(solvers, starts, strict=True):
+            candidates = solver.fit(grams, totals, start)
+            totals = _stand_ins.cautious(totals, solver)
             model |= {SOLVER + name: t for name, t in zip(solver.names(_admm.CANDIDATES), candidates, strict=True)}
-        model |= _best_on_embedding(solvers[0], model, sums)
+        model |= _best_on_embedding(solvers[0], model, totals)
         if solvers[1:]:
-            model |= _best_with_statistics(solvers[1], model, sums)
-        weights = _balanced(sums[COUNTS]) if self.params.class_weight else torch.ones(len(sums[COUNTS]))
+            model |= _best_with_statistics(solvers[1], model, totals)
+        weights = _balanced(_stand_ins.counted(sums, counts)) if self.params.class_weight else torch.ones(len(counts))
         return replace(state, tensors={ALL: model | {"solver.class_weights": weights}}, server=sums)
+
+    def memory_of(self, earlier: State | None, places: Sequence[int], classes: int) -> Tensors:
+        """The server's tensors at version 0, with which a run keeps the classes of the model that it starts from.
+
+        earlier: the last state of that model's run, if it is stored. places: of its classes among those of this run.
+        """
+        server = earlier.server if earlier else {}
+        if earlier and GRAM in server:
+            server = _stand_ins.memory(server, server[COUNTS].round(), _means(earlier.tensors[ALL], server))
+        known = {name: server[name] for name in (_stand_ins.EARLIER_COUNTS, _stand_ins.EARLIER_MEANS) if name in server}
+        return _stand_ins.placed(known or {_stand_ins.EARLIER_COUNTS: torch.ones(len(places))}, places, classes)
 
     def _solvers(self, widths: tuple[int, ...]) -> list[_admm.Solver]:
         """The one on the embedding, and one on all parts of the feature if there are several."""
@@ -247,6 +265,21 @@ def _widths(model: Tensors) -> tuple[int, ...]:
     parts = [name for name in model if name.startswith(SOLVER + INNER) and name.endswith(_admm.CANDIDATES)]
     statistics = (model[f"{SOLVER}{INNER}{part}.{_admm.CANDIDATES}"].shape[2] - 1 for part in range(1, len(parts)))
     return (model["weight"].shape[1], *statistics)
+
+
+def _grams(sums: Tensors, widths: tuple[int, ...]) -> _admm.Parts:
+    """Z^T Z of each part."""
+    triangles = (sums[GRAM], *sums.get(_INNER_GRAM, ()))
+    return [symmetric(triangle, width + 1) for triangle, width in zip(triangles, widths, strict=True)]
+
+
+def _means(model: Tensors, sums: Tensors) -> torch.Tensor:
+    """An estimate of each class's mean feature (K, sum of the widths), from the best candidates of a run."""
+    grams, heads = _grams(sums, _widths(model)), [torch.cat([model["weight"], model["bias"][:, None]], dim=1)]
+    for part in range(1, len(grams)):
+        heads.append(model[f"{SOLVER}{INNER}{part}.{_admm.CANDIDATES}"][:, int(sums[INNER + SCORES].argmin())])
+    counts = sums[COUNTS].round()
+    return torch.cat([_class_means.from_own_images(*pair, counts) for pair in zip(heads, grams, strict=True)], dim=1)
 
 
 def _candidates(solver: _admm.Solver, model: Tensors) -> _admm.Parts:

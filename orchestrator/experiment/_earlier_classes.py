@@ -1,0 +1,83 @@
+"""What becomes of the classes of the model in `start_from` if the new data lack them.
+
+A method may keep them with the help of the sums that the earlier run has left in the store. Adapters hold no such sums.
+"""
+
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import suppress
+from typing import Protocol, runtime_checkable
+
+from quorate.infra.blobs import BlobStore
+from quorate.orchestrator.storage import keys
+from quorate.orchestrator.storage.commits import Commits
+from quorate.schemas.adapter import AdapterFacts
+from quorate.schemas.errors import BlobCorrupt, BlobMissing
+from quorate.schemas.experiment import Experiment
+from quorate.schemas.names import reading, unknown_names
+from quorate.workers.inference.adapter_file import flatten_groups
+from quorate.workers.method import Method, State
+from quorate.workers.tensors import Tensors, fingerprint
+
+MOST_NAMED = 5
+"""Classes that a warning names."""
+
+
+@runtime_checkable
+class KeepsClasses(Protocol):
+    """A method that keeps the classes of an earlier model without their images."""
+
+    def memory_of(self, earlier: State | None, places: Sequence[int], classes: int) -> Tensors:
+        """The server's tensors at version 0. places: of the earlier classes among those of the run."""
+
+
+def stored_state(facts: AdapterFacts, experiment: Experiment, method: Method, blobs: BlobStore) -> State | None:
+    """The last state of the run that made an adapter, if the store has it and the method can use it."""
+    if not isinstance(method, KeepsClasses) or facts.method.name != experiment.method.name:
+        return None
+    commits = Commits(facts.run, blobs)
+    with suppress(BlobMissing, BlobCorrupt):
+        last = commits.last()
+        if last and last.server and _has_made(commits, facts):
+            tensors = {group: commits.get_model(blob) for group, blob in last.models[last.version].items()}
+            return State(tensors=tensors, server=commits.get_model(last.server))
+    return None
+
+
+def _has_made(commits: Commits, facts: AdapterFacts) -> bool:
+    """Whether the adapter is from this run, and not from another one with its name. Raises BlobError."""
+    models = commits.read(keys.version(commits.run, facts.version)).models[facts.version]
+    return (
+        fingerprint(flatten_groups({group: commits.get_model(blob) for group, blob in models.items()})) == facts.sha256
+    )
+
+
+def server_tensors(facts: AdapterFacts, classes: Sequence[str], method: Method, earlier: State | None) -> Tensors:
+    """What the server begins with. classes: those of the new run, which has all earlier ones."""
+    if not isinstance(method, KeepsClasses):
+        return {}
+    index = {reading(name): place for place, name in enumerate(classes)}
+    return method.memory_of(earlier, [index[reading(name)] for name in facts.classes], len(classes))
+
+
+def warnings(
+    facts: AdapterFacts, experiment: Experiment, method: Method, found: Iterable[str], *, lacks_sums: bool = False
+) -> Iterator[str]:
+    """Which classes the data lack, and what that means. found: the classes of the data."""
+    lacking = unknown_names(facts.classes, found)
+    if not lacking or not method.traits.trains or not experiment.rounds.versions:
+        return
+    more = f" and {len(lacking) - MOST_NAMED:,} more" if lacking[MOST_NAMED:] else ""
+    cause = (
+        f"start_from: the data have no images of {', '.join(lacking[:MOST_NAMED])}{more}, which run {facts.run} knew"
+    )
+    if not isinstance(method, KeepsClasses):
+        can_switch = experiment.objective == "single_label"
+        cure = "add some of their images" + (", or use logistic for both runs" if can_switch else "")
+        yield f"{cause}; with {experiment.method.name} the model may never name them again ({cure})"
+    elif lacks_sums:
+        yield (
+            f"{cause}; the store has no sums of that run, so they are kept only roughly (start where that run is "
+            "stored, or add some of their images)"
+        )
+    else:
+        yield f"{cause}; the model keeps them, but no score of this run covers them (check some of their images)"
