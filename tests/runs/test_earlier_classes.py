@@ -49,8 +49,13 @@ def test_logistic_keeps_them_with_the_sums_in_the_store(first, start):
     assert said(second.details.warnings).startswith("the model keeps them, but no score of this run covers them")
 
 
+@pytest.mark.slow
 def test_another_run_of_the_same_name_gives_no_sums_and_the_head_must_do(first, tmp_path, monkeypatch):
-    copy, other, new = shutil.copy(first.adapter_file, tmp_path), on("images"), on("new")
+    copy, other, new = (
+        shutil.copy(first.adapter_file, tmp_path),
+        on("images"),
+        on("new", rounds=ROUNDS | {"versions": 20}),
+    )
     with monkeypatch.context() as patch:
         patch.chdir(tmp_path)
         quorate.run(other, name="first", verbose=False)

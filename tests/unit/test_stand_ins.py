@@ -76,7 +76,7 @@ def test_the_earlier_classes_stay_and_the_new_ones_are_learned(before, after):
 def test_the_head_alone_keeps_most_images(statistics):
     start = started(first(statistics), statistics, has_sums=False, known=range(4))
     found = recalls(trained(start, [NEW], statistics), statistics)
-    assert min(found[:4].mean(), found[4:].mean()) > 0.75
+    assert found[:4].mean() > 0.9 and found[4:].min() > 0.6
 
 
 @pytest.mark.parametrize("counts", [(0, 0, 0, 0, 30, 0), (30, 1, 0, 0, 30, 30), (0, 0, 0, 0, 3000, 3000)])
