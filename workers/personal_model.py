@@ -90,8 +90,9 @@ def folder_name(client: str, version: int) -> str:
 def fits(tensors: Tensors, classes: int, dim: int | None) -> bool:
     """Whether these are the tensors of a PersonalModel. dim: of the features; None for a model that takes images."""
     shapes = {"factor": (1,), "bias": (classes,)} | ({"weight": (classes, dim)} if dim else {})
-    keeping = ({"kept": (count,), "doubt": (1,)} for count in (classes, classes - 1))  # without a neutral logit
-    return {name: tuple(t.shape) for name, t in tensors.items()} in (shapes, *(shapes | more for more in keeping))
+    counts = (classes, classes - 1)  # several labels have a neutral logit, which is no class
+    with_kept = [{**shapes, "kept": (count,), "doubt": (1,)} for count in counts]
+    return {name: tuple(t.shape) for name, t in tensors.items()} in (shapes, *with_kept)
 
 
 def _keeping(

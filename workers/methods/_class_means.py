@@ -51,9 +51,8 @@ def from_other_images(heads: list[Parts], grams: Parts) -> torch.Tensor:
     weight, logits = joined[:, :-1], joined[:, :-1] @ mean + joined[:, -1]
     of_parts = torch.split(weight, [len(part) for part in means], dim=1)
     along = torch.cat([part @ covariance for part, covariance in zip(of_parts, covariances, strict=True)], dim=1)
-    directions = sum(
-        share * d / (d * weight).sum().clamp(min=TINY) for share, d in ((1 - SHRINKAGE, along), (SHRINKAGE, weight))
-    )
+    along, plain = (d / (d * weight).sum().clamp(min=TINY) for d in (along, weight))
+    directions = (1 - SHRINKAGE) * along + SHRINKAGE * plain
     wanted = MARGIN * (torch.eye(classes, dtype=mean.dtype) - 1 / classes).repeat(1, len(heads))
     found: torch.Tensor = mean + (wanted - logits) @ torch.linalg.pinv(directions @ weight.T, rtol=1e-4) @ directions
     return found

@@ -48,10 +48,10 @@ def counted(server: Tensors, counts: torch.Tensor) -> torch.Tensor:
     return counts + _average(counts) * lacking(server, counts)
 
 
-def drawn(server: Tensors, counts: torch.Tensor, grams: _admm.Parts, starts: list[_admm.Parts]) -> Tensors:
+def drawn(server: Tensors, counts: torch.Tensor, grams: _admm.Parts, starts: Sequence[_admm.Parts]) -> Tensors:
     """The server's tensors with stand-ins for exactly the classes that need them. starts: the heads of version 0."""
     classes = lacking(server, counts).nonzero()[:, 0]
-    if LABELS in server and torch.equal(server[LABELS].long().unique(), classes):
+    if LABELS in server and torch.equal(torch.unique(server[LABELS].long()), classes):
         return server
     server = {name: tensor for name, tensor in server.items() if not name.startswith(OWN)}
     if not len(classes):
@@ -73,7 +73,7 @@ def advanced(
     if LABELS not in server:
         return server
     examples, names = _examples(server), solver.names(_admm.TARGETS)
-    weights = weights * _average(counts) * len(examples.y.unique()) / len(examples)
+    weights = weights * _average(counts) * len(torch.unique(examples.y)) / len(examples)
     kept = {name: server[OWN + name] for name in names if OWN + name in server}
     changes, targets = solver.advance(heads, examples, torch.arange(len(examples)), weights, kept)
     products = {name: change.double() + server.get(OWN + name, 0.0) for name, change in changes.items()}
@@ -124,7 +124,7 @@ def _examples(server: Tensors) -> Examples:
     return Examples(server[FEATURES], server[LABELS].long())
 
 
-def _guessed_means(is_known: torch.Tensor, grams: _admm.Parts, starts: list[_admm.Parts]) -> torch.Tensor:
+def _guessed_means(is_known: torch.Tensor, grams: _admm.Parts, starts: Sequence[_admm.Parts]) -> torch.Tensor:
     known = _class_means.from_other_images([[part[is_known] for part in parts] for parts in starts], grams)
     means = known.new_zeros(len(is_known), known.shape[1])
     means[is_known] = known
