@@ -61,10 +61,10 @@ class Gain(_Accuracies):
 class Question(Frozen):
     """Whether a model of the run is better than another one, on the test images of each owner and on average."""
 
-    mean: Difference | None = Field(None, description="each owner counting the same; null if it was not asked")
-    owners: dict[Name, Difference] = Field({}, description="by the owner of the test images")
-    models: int = Field(0, exclude_if=operator.not_, description="the most models of others that an owner has scored")
-    not_asked: str = Field("", exclude_if=operator.not_, description="why there is no answer")
+    mean: Difference | None = Field(default=None, description="each owner counting the same; null if it was not asked")
+    owners: dict[Name, Difference] = Field(default={}, description="by the owner of the test images")
+    models: int = Field(default=0, exclude_if=operator.not_, description="the most that one owner has scored of others")
+    not_asked: str = Field(default="", exclude_if=operator.not_, description="why there is no answer")
 
 
 class Change(Question):

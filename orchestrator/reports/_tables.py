@@ -56,7 +56,7 @@ def questions(report: Report) -> Rows | None:
         rows.append((f"{number}. {topic.words}", *_cells(topic.joint.mean)))
         if topic.personal:
             rows.append(("   the same with personal models", *_cells(topic.personal.mean)))
-    return Rows("", ("did joining help?", "alone", "joined", "gain"), rows) if rows else None
+    return Rows("", ("did joining help?", "alone", "joint", "gain"), rows) if rows else None
 
 
 def owners(report: Report, most: int, *, with_commonest: bool = False) -> Rows | None:
@@ -80,11 +80,11 @@ def owners(report: Report, most: int, *, with_commonest: bool = False) -> Rows |
     return Rows(f"accuracy in % {topic.words}", tuple(head), rows, row("all", benefit.mean, None))
 
 
-def details(report: Report, most: int) -> Iterator[Rows]:
+def details(report: Report, most: int, *, with_commonest: bool = False) -> Iterator[Rows]:
     """The owners for each of the three questions that was asked."""
     for topic in topics(report):
         if report.benefit and topic.key == first_key(report.benefit):
-            yield from filter(None, [owners(report, most, with_commonest=True)])
+            yield from filter(None, [owners(report, most, with_commonest=with_commonest)])
         elif topic.joint.mean:
             yield _of_question(topic, most)
 

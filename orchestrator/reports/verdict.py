@@ -127,7 +127,7 @@ def _change(report: Report) -> Iterator[str]:
 def _changed_classes(change: Change) -> Iterator[str]:
     def with_recalls(names: list[str]) -> str:
         recalls = ((name, change.classes[name]) for name in names)
-        return listed([f"{name} ({100 * d.before:.0f} to {100 * d.after:.0f} %)" for name, d in recalls], MOST_NAMED)
+        return listed([f"{name} ({100 * d.before:.0f} to {100 * d.after:.0f} %)" for name, d in recalls])
 
     if not change.classes:
         yield "no class was compared with the earlier model: that needs scores per class"
@@ -137,7 +137,7 @@ def _changed_classes(change: Change) -> Iterator[str]:
         yield f"much lower, but with too few images to tell: {with_recalls(lower)}"
     if change.untested:
         classes = counted(len(change.untested), "class")
-        yield f"{classes} had no test image, and may be forgotten: {listed(change.untested, MOST_NAMED)}"
+        yield f"{classes} had no test image, and may be forgotten: {listed(change.untested)}"
 
 
 def _with_sign(differences: Mapping[str, Difference], sign: int) -> list[str]:

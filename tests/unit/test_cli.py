@@ -331,7 +331,7 @@ def test_a_run_tells_its_progress_on_stderr_and_its_result_on_stdout(quorate: Qu
     assert said.code == 0
     assert "v1   of 1  updates: 0 late" in said.err and "counted" not in said.err and "\x1b" not in said.err + said.out
     assert said.out.count("accuracy in %") == 1 and "sha256" not in said.out and f"runs/{'a' * 64}/" in said.out
-    assert "joining " in said.out and "\nnext: quorate predict" in said.out
+    assert "did joining help?" in said.out and "\nnext: quorate predict" in said.out
 
 
 def test_a_verbose_run_tells_every_version_and_all_figures(quorate: Quorate, file: Path) -> None:

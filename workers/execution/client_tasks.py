@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
 from pathlib import Path
-from typing import TypeVar
+from typing import Any, TypeVar
 
 import structlog
 import torch
@@ -249,7 +249,7 @@ class ClientTask:
         if self.setting.statistics and slot.client in self._owners.held_out:
             model = visitors_model(self.method, self.setting, self.task.group, self.incoming)
         first = self._earlier_model if slot.client in self._owners.clients else None
-        boxes = [box for box in (model, first) if box is not None and hasattr(box, "queries")]
+        boxes: list[Any] = [box for box in (model, first) if hasattr(box, "queries")]  # black boxes
         queries = sum(box.queries for box in boxes)
         test, val = (self._score(model, examples, part) for part in (owner.parts.test, owner.parts.val))
         test = replace(test, units=units_in_test(owner))

@@ -191,7 +191,7 @@ def _class_changes(before: Scored, after: Scored) -> dict[int, Paired]:
 def _classes(y: torch.Tensor) -> Iterator[tuple[int, torch.Tensor]]:
     """The classes that have images, each with a mask of these. Captions have none."""
     if y.dim() == 1:
-        yield from ((c, y == c) for c in y.unique().tolist())
+        yield from ((c, y == c) for c in sorted(set(y.tolist())))
     elif y.dtype == torch.bool:
         yield from ((c, has) for c, has in enumerate(y.T) if has.any())
 

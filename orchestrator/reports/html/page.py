@@ -79,7 +79,7 @@ def _verdict(report: Report) -> dict[str, Any]:
         "joining": list(verdict._joining(report)),
         "questions": _tables.questions(report),
         "meaning": _tables.MEANING,
-        "owners": list(_tables.details(report, ROWS)),
+        "owners": list(_tables.details(report, ROWS, with_commonest=True)),
         "change": list(verdict._change(report)),
         "changes": list(_tables.change(report, ROWS)),
     }
