@@ -207,8 +207,8 @@ class ClientResult(Frozen):
     validation_predictions: Predictions | None = Field(default=None, exclude_if=operator.not_)
     personal_predictions: Predictions | None = Field(default=None, exclude_if=operator.not_)
     baselines: Baselines | None = Field(default=None, exclude_if=operator.not_)
-    comparisons: dict[Asked, Paired] = Field(default={}, exclude_if=operator.not_)
-    class_changes: dict[ClassNumber, Paired] = Field(default={}, exclude_if=operator.not_)
+    comparisons: dict[Asked, Paired] = Field(default_factory=dict, exclude_if=operator.not_)
+    class_changes: dict[ClassNumber, Paired] = Field(default_factory=dict, exclude_if=operator.not_)
     own_model: BlobRef | None = Field(default=None, exclude_if=operator.not_)
 
 

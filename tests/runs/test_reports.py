@@ -89,11 +89,11 @@ def test_pictures_of_a_folder_are_small_and_lose_their_metadata(plain, images, t
     with pytest.raises(DataError, match="no image"):
         plain.report(pictures=tmp_path)
     with Image.open(images / "flat" / "blue" / "000.png") as blue:
-        blue.resize((800, 400)).save(tmp_path / "Green" / "patient.jpg", comment="patient")
+        blue.resize((800, 400)).save(tmp_path / "Green" / "Mrs-Smith.jpg", comment="Mrs-Smith")
     page = plain.report(pictures=tmp_path).read_text()
     jpeg = base64.b64decode(re.search(r'image/jpeg;base64,([^"]+)', page)[1])
     assert "✗ blue" in page and "labelled green" in page
-    assert "patient" not in page and b"patient" not in jpeg
+    assert "Mrs-Smith" not in page and b"Mrs-Smith" not in jpeg
     assert Image.open(io.BytesIO(jpeg)).size == (192, 96)
 
 

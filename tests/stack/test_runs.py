@@ -66,7 +66,7 @@ def sites(redis_server: Redis, s3_server: S3, tmp_path: Path) -> Iterator[dict[s
         folder = folders[name] = tmp_path / f"secret-place-of-{name}"
         paint(folder / "images", domains=domains)
         described = {"data": {"name": "folder", "params": {"root": "images"}}, "private": "kept",
-                     "plugins": ["tests.support.toys:ToyBackbone"]}  # fmt: skip
+                     "plugins": ["tests.support.toys:ToyBackbone"], "policy": {"share_own_model": True}}  # fmt: skip
         (folder / "site.yaml").write_text(yaml.safe_dump(described))
         command = [*CLI, "worker", "--site", name, "--data", str(folder / "site.yaml")]
         children.append(start(f"site-{name}", command, tmp_path, env={**env, "QUORATE_CACHE": str(folder / "cache")}))
@@ -106,6 +106,20 @@ def test_sites_take_part_and_neither_paths_nor_private_tensors_leave_them(
                 assert np.abs(tensor).sum() > 0
                 assert tensor.tobytes() not in traffic
     assert not [key for key in objects if "/private/" in key]
+
+
+def test_sites_that_share_their_own_models_answer_all_three_questions(
+    sites: dict[str, Path], redis_server: Redis, s3_server: S3, tmp_path: Path
+) -> None:
+    rounds = {"versions": 2, "in_flight": 2, "quorum": 2, "floor": 2}
+    asked = {"name": "sharing", "sites": list(sites), "method": "logistic", "rounds": rounds,
+             "model": {"backbone": {"name": "tests.support.toys:ToyBackbone"}}}  # fmt: skip
+    (tmp_path / "sharing.yaml").write_text(yaml.safe_dump(asked))
+    benefit = quorate(
+        "sharing.yaml", env=environment(redis_server, s3_server, tmp_path / "cache"), cwd=tmp_path
+    ).benefit
+    for question in (benefit.own_images, benefit.equal_classes, benefit.other_owners):
+        assert set(question.owners) == {"clinic", "plant"}
 
 
 @contextmanager
