@@ -107,6 +107,10 @@ class WithStatistics(Backbone):
         """Let the CLIP remember the hash of its weights in this folder."""
         self._clip.use_cache(folder)
 
+    def check_weights(self) -> None:
+        """Check those of the CLIP. Raises ConfigError."""
+        self._clip.check_weights()
+
     def load_for_encoding(self) -> None:
         """Build the CLIP. Raises ConfigError."""
         self._clip.load_for_encoding()
