@@ -113,7 +113,7 @@ def _print_tables(tables: Iterable[_tables.Rows | None], console: Console) -> No
 def _print_sentences(sentences: Iterable[str], console: Console) -> None:
     """Print each on a line. A longer one breaks at `or`, its colon or its figures, and goes on indented."""
     for sentence in map(plain, sentences):
-        halves = (re.sub(place, "\n  ", sentence, count=1) for place in ("(?<=,) (?=or )", "(?<=:) ", r" (?=\([+-])"))
+        halves = (re.sub(place, "\n  ", sentence, count=1) for place in ("(?<=,) (?=or )", "(?<=:) ", r" (?=\([-+\d])"))
         fitting = (text for text in (sentence, *halves) if max(map(len, text.split("\n"))) <= console.width)
         print_lines(console, next(fitting, textwrap.fill(sentence, console.width, subsequent_indent="  ")))
 
