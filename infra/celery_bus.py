@@ -16,9 +16,9 @@ from quorate.infra.clock import Clock
 from quorate.infra.redis_state import PASSWORD, client, is_permanent, store_errors
 from quorate.infra.tls import HINT, certificate_error
 from quorate.schemas.errors import BusError, ConfigError, SettingsError, StoreError
-from quorate.schemas.messages import REVISION, Task, TaskReference
+from quorate.schemas.messages import Task, TaskReference
 
-SENDER = f"{__version__}{REVISION}" if __version__ == "0.7.0" else __version__
+SENDER = __version__
 """Tells workers which fields this loop understands (see `to_loop`)."""
 
 KILL_AFTER_S = 10

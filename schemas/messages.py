@@ -26,7 +26,7 @@ OVERDUE = "did not finish within the deadline"
 VISITORS = "visitors"
 """The group of held-out owners, if the method has a model for them."""
 REVISION = "+2"
-"""Follows the version of a loop that knows more than that release: 0.3.0 predictions, and 0.7.0 comparisons."""
+"""Follows the version of a loop that knows more than that release: for 0.3.0, the predictions."""
 
 _OWN_MODEL, _EARLIER = "own_model", "earlier"
 """Inputs and outputs of an evaluation (see `Task`)."""

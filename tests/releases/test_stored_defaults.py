@@ -1,8 +1,8 @@
-"""Runs of commit 4771cda and of releases 0.5 and 0.6 keep the defaults, the split and the features that they had.
+"""Runs of commit 4771cda and of releases 0.5 to 0.7 keep the defaults, the split and the features that they had.
 
 `runs_of_*.tar.xz` is a folder in which that code ran each METHOD.yaml twice, with late updates: to its end, and until
 it was interrupted after version 2 of 5. expected.json has what it said of the first. The tasks of 0.6 have
-two clients each, with a blob for each update.
+two clients each, with a blob for each update. The sample of 0.7 is from commit 99f64b2, and has personal models.
 """
 
 import json
@@ -22,7 +22,7 @@ from tests.support.isolation import share_drawings
 pytestmark = pytest.mark.parametrize(
     ("release", "method"),
     [("4771cda", "fedclip"), ("4771cda", "fedavg"), ("4771cda", "gda"), ("0_5", "fedclip"), ("0_5", "logistic"),
-     ("0_6", "fedavg")],
+     ("0_6", "fedavg"), ("0_7", "logistic")],
 )  # fmt: skip
 
 
@@ -38,9 +38,13 @@ def stored(release: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Non
 
 def test_a_finished_run_says_and_predicts_what_it_did(method: str) -> None:
     expected = json.loads(Path("expected.json").read_text())[method]
-    result = quorate.load(method, plugins=["tests.toys:ToyBackbone"])
+    plugins = ["tests.toys:ToyBackbone", "tests.support.toys:ToyBackbone"]
+    result = quorate.load(method, plugins=plugins)
     assert result.accuracy == expected["accuracy"]
     np.testing.assert_allclose(result.predict_proba("pictures/flat/blue/000.png"), expected["probabilities"], atol=1e-5)
+    if "personal" in expected:
+        own = quorate.load(method, client="client-0", plugins=plugins)
+        np.testing.assert_allclose(own.predict_proba("pictures/flat/blue/000.png"), expected["personal"], atol=1e-5)
 
 
 @pytest.mark.parametrize("by", ["name", "file"])
