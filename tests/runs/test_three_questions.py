@@ -45,6 +45,15 @@ def draw(folder, colour, count, seed):
         Image.fromarray((noise + colour).clip(0, 255).astype(np.uint8)).save(folder / f"{seed}-{i}.png")
 
 
+def test_owners_with_the_same_rare_class_do_not_gain_from_a_baseline_that_is_weighted_for_it():
+    for number, owner in enumerate("abc"):
+        draw(Path("images", owner, "common"), (128, 128, 128), 180, number)
+        draw(Path("images", owner, "rare"), (130, 128, 127), 20, 10 + number)
+    _, balanced, others = run("images").questions
+    assert balanced["alone"] < 0.75, "the classes overlap, so a balanced model is wrong on many common images"
+    assert others["alone"] == pytest.approx(others["joint"], abs=0.03)
+
+
 def test_owners_that_know_different_classes_gain_only_on_the_images_of_the_others(monkeypatch):
     colours = [(r, g, b) for r in (40, 210) for g in (40, 210) for b in (40, 210)]
     for number, colour in enumerate(colours[:6]):
@@ -168,9 +177,9 @@ def test_the_gate_lets_no_own_model_out_against_the_policy(tmp_path):
     "data",
     [
         b"half",
-        pack({"weight": torch.zeros(3, 15), "bias": torch.zeros(3)}),
-        pack({"weight": torch.zeros(3, 16), "bias": torch.full((3,), torch.nan)}),
-        pack({"weight": torch.zeros(3, 16_000), "bias": torch.zeros(3)}),
+        pack({"weight": torch.zeros(2, 3, 15), "bias": torch.zeros(2, 3)}),
+        pack({"weight": torch.zeros(2, 3, 16), "bias": torch.full((2, 3), torch.nan)}),
+        pack({"weight": torch.zeros(2, 3, 16_000), "bias": torch.zeros(2, 3)}),
     ],
     ids=["truncated", "other width", "nan", "huge"],
 )

@@ -30,8 +30,9 @@ from quorate.workers.setting import Setting
 class Questions:
     """Adds the answers to `results`, as far as they do not make the whole task overdue.
 
-    clients: those that train. visitors: by owner, the own models that are scored on the other owners' images. These
-    are the balanced ones, because an owner's mix of classes would mislead its model elsewhere.
+    clients: those that train. visitors: by owner, the own models that are scored on the other owners' images: one
+    fitted as the images are, and one with all classes counting the same. The first is better where owners have the same
+    mix of classes, and the second where they differ.
     """
 
     task: Task
@@ -42,7 +43,7 @@ class Questions:
     blobs: BlobClient
     clients: Mapping[str, Evaluation]
     results: dict[str, ClientResult]
-    visitors: dict[str, Head] = field(default_factory=dict)
+    visitors: dict[str, list[Head]] = field(default_factory=dict)
 
     def ask(self, most: int) -> None:
         """Ask a sample of at most so many clients. All make a personal model, and do that first, if they need one."""
@@ -64,8 +65,8 @@ class Questions:
         for slot in self._trained if self._may_share else ():
             if target := slot.outputs.get(_OWN_MODEL):
                 with suppress(OutOfTime):
-                    sent = _own_models.send(self._fit(slot.client, balanced=True), target, self.blobs)
-                    self._update(slot.client, own_model=sent)
+                    heads = [self._fit(slot.client, balanced=balanced) for balanced in (False, True)]
+                    self._update(slot.client, own_model=_own_models.send(heads, target, self.blobs))
 
     def _ask_first(self, slot: ClientSlot, *, travels: bool) -> None:
         """The question that `evaluate.score` names, with the baselines and the personal model."""
@@ -81,32 +82,34 @@ class Questions:
         personal = self.private.write(self.task.run, apart, found.personal)
         self._update(client, baselines=found.baselines, personal_predictions=found.predictions, private=personal)
         self._answer(client, found.pairs)
-        if travels and self._is_balanced and found.head:
-            self.visitors[client] = found.head
+        if travels and found.head:
+            self.visitors[client] = [found.head]
 
     def _ask_second(self, client: str, *, travels: bool) -> None:
         """The other one of the first two questions. A balanced accuracy is a score per class."""
         balanced, found = not self._is_balanced, self.clients[client]
         is_asked = self.results[client].baselines and self.setting.experiment.evaluate.per_class
-        if not (is_asked or (travels and balanced)):
+        if not (is_asked or travels):
             return
         try:
             head = self._fit(client, balanced=balanced)
         except OutOfTime:
             self._note(client, "alone_overdue")
+            self.visitors.pop(client, None)  # one of its two models would be a weak baseline
             return
         if is_asked:
             self._answer(client, _with_own(found, _right_by(head, self._test(client)), balanced=balanced))
-        if travels and balanced:
-            self.visitors[client] = head
+        if client in self.visitors:
+            self.visitors[client].insert(int(balanced), head)
 
     def _ask_third(self, client: str) -> None:
         """The joint model against the mean of the other owners' models, on the images of this client."""
-        heads, found = [head for owner, head in self.visitors.items() if owner != client], self.clients[client]
+        others, found = [both for owner, both in self.visitors.items() if owner != client], self.clients[client]
         if not self._has_shared_model:
             self._note(client, "no_shared_model")
-        elif heads:
-            test = self._test(client)
+        elif others:
+            test, val = self._test(client), select(self._features(client), found.owner.parts.val)
+            heads = [_best_on(val, both) for both in others]
             right = torch.stack([_right_by(head, test) for head in heads]).double().mean(dim=0)
             pair = paired(right, found.test.right, found.test.unit_numbers)
             self._answer(client, {"other_owners": pair.model_copy(update={"models": len(heads)})})
@@ -117,8 +120,8 @@ class Questions:
         classes = len(self.setting.classes) if features.y.dim() == 1 else features.y.shape[1]
         sent = {name: ref for name, ref in self.task.inputs.items() if name.startswith(f"{_OWN_MODEL}/")}
         for name in sorted(sent)[:_MOST_VISITING]:
-            if head := _own_models.receive(sent[name], classes, features.x.shape[1], self.blobs):
-                self.visitors[name.partition("/")[2]] = head
+            if heads := _own_models.receive(sent[name], classes, features.x.shape[1], self.blobs):
+                self.visitors[name.partition("/")[2]] = heads
 
     def _fit(self, client: str, *, balanced: bool) -> Head:
         owner = self.clients[client].owner
@@ -164,3 +167,8 @@ class Questions:
     @property
     def _until(self) -> float:
         return math.inf if self.blobs.files else self.blobs.retry_until  # a run in one process has a virtual clock
+
+
+def _best_on(val: Examples, heads: Sequence[Head]) -> Head:
+    """The head that gets the most of these images right; the first one if none does better."""
+    return max(heads, key=lambda head: float(_right_by(head, val).sum())) if len(val) else heads[0]
