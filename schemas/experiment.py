@@ -215,7 +215,7 @@ class Experiment(Frozen):
     data: the images of simulated clients, all of which the pool runs. sites: the names of the sites that take part.
     objective: what an image has: one class (`single_label`), any number of them (`multi_label`), or `captions`.
     start_from: an earlier result whose model becomes version 0: the name or folder of a run, an adapter file, or the
-    folder of an export. Images keep their parts. Without `model.prompts` it has the earlier prompts, and
+    folder of an export. Images keep their parts. Unset, `model.prompts` and `model.inner_blocks` are as before, and
     `model.classes: null` stands for the earlier classes and then the new ones of the data.
     public: a data set of public images, for methods that need one; only workers of the pool read it.
     model: the frozen CLIP and its texts. method: what the clients train, and how the server merges it.
@@ -264,6 +264,7 @@ class Experiment(Frozen):
         model, evaluate = self.model, self.evaluate
         if self.start_from:
             model = with_default(model, "prompts", stored.model.prompts)
+            model = with_default(model, "inner_blocks", stored.model.inner_blocks)
             model = model.model_copy(update={"classes": model.classes or stored.model.classes})
         if self.privacy:
             evaluate = with_default(evaluate, "per_class", stored.evaluate.per_class)

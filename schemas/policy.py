@@ -19,6 +19,7 @@ class Policy(Frozen):
     per_class: whether scores per class may leave. min_count: the smallest number of images that may be reported.
     approve: each experiment waits for `quorate approve`.
     share_own_model: a model of this site's images alone may go to other sites, and theirs are scored here.
+    inner_blocks: whether runs may have `model.inner_blocks`, whose sums show more of the images.
     """
 
     methods: tuple[Shown, ...] | None = None
@@ -31,6 +32,7 @@ class Policy(Frozen):
     min_count: int = Field(default=1, ge=1)
     approve: bool = False
     share_own_model: bool = False
+    inner_blocks: bool = True
 
     @model_validator(mode="after")
     def _check_epsilon(self) -> Self:
@@ -58,6 +60,8 @@ class Policy(Frozen):
         for name, allowed in (("methods", self.methods), ("backbones", self.backbones)):
             if allowed is not None:
                 yield f"{name}: {', '.join(allowed) or 'none'}"
+        if not self.inner_blocks:
+            yield "no run with model.inner_blocks"
         if self.masks:
             yield "only masked updates leave"
         if self.epsilon:

@@ -76,7 +76,8 @@ PRIVATE = """\
 ## Features for privacy per image
 
 `clipped_logistic` adds noise to every number of a feature, so more numbers can cost more than they bring. These are
-accuracies on the validation images, with four owners, masks, floor 4 and one draw of the noise.
+accuracies on the validation images, with four owners, masks, floor 4 and one draw of the noise. The statistics are not
+standardised here, because their variances would have to come out of the privacy budget too.
 """
 
 SETS = """\

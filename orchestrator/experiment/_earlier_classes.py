@@ -16,6 +16,7 @@ from quorate.schemas.experiment import Experiment
 from quorate.schemas.names import reading, unknown_names
 from quorate.workers.inference.adapter_file import flatten_groups
 from quorate.workers.method import Method, State
+from quorate.workers.methods._visitors import on_embedding
 from quorate.workers.tensors import Tensors, fingerprint
 
 MOST_NAMED = 5
@@ -46,9 +47,8 @@ def stored_state(facts: AdapterFacts, experiment: Experiment, method: Method, bl
 def _has_made(commits: Commits, facts: AdapterFacts) -> bool:
     """Whether the adapter is from this run, and not from another one with its name. Raises BlobError."""
     models = commits.read(keys.version(commits.run, facts.version)).models[facts.version]
-    return (
-        fingerprint(flatten_groups({group: commits.get_model(blob) for group, blob in models.items()})) == facts.sha256
-    )
+    tensors = flatten_groups({group: commits.get_model(blob) for group, blob in models.items()})
+    return facts.sha256 in (fingerprint(tensors), fingerprint(on_embedding(tensors)))
 
 
 def server_tensors(facts: AdapterFacts, classes: Sequence[str], method: Method, earlier: State | None) -> Tensors:
@@ -80,4 +80,7 @@ def warnings(
             "stored, or add some of their images)"
         )
     else:
-        yield f"{cause}; the model keeps them, but no score of this run covers them (check some of their images)"
+        yield (
+            f"{cause}; the model keeps them only for images like that run's, and no score of this run covers them (add "
+            "some of their images, above all if these data come from another site or camera)"
+        )

@@ -105,8 +105,9 @@ def _refuse_fit(model: Model) -> None:
 
 
 def _with_start(experiment: Experiment, folder: Path) -> Experiment:
-    """The experiment with the file of the adapter that it starts from, and that adapter's prompts and fit by default.
+    """The experiment with the file of the adapter that it starts from, and by default that adapter's kind of features.
 
+    These are its prompts, its fit and its inner blocks.
     Raises ConfigError.
     """
     if experiment.start_from is None:
@@ -115,6 +116,7 @@ def _with_start(experiment: Experiment, folder: Path) -> Experiment:
     if experiment.defaults != "0.3":
         facts = starting_model.read(file).facts
         model = _with_fit_of(facts, with_default(model, "prompts", facts.prompts))
+        model = with_default(model, "inner_blocks", facts.inner_blocks)
     return experiment.model_copy(update={"start_from": str(file), "model": model})
 
 

@@ -14,12 +14,14 @@ import torch
 from PIL import Image
 
 from quorate.schemas.errors import ConfigError
+from quorate.workers.data.backbone_input import read_input
 from quorate.workers.data.shapes import generator
 from quorate.workers.data.shapes.styles import PAINTERS
 from quorate.workers.data.shapes.things import THINGS
 from quorate.workers.device import CPU
 from quorate.workers.inference.classifier import Classifier
 from quorate.workers.inference.onnx_model import TOLERANCE
+from quorate.workers.models import _export
 from quorate.workers.models._weights import one_line
 
 PICTURES = 3
@@ -37,18 +39,24 @@ def check(folder: Path, model: Classifier) -> None:
         return
     with TemporaryDirectory(prefix="quorate-") as temporary:
         files = _draw(Path(temporary))
-        expected = [row for row in model.among(texts).classify(files) if isinstance(row, torch.Tensor)]
-        found = _answers(folder / "load.py", files, texts)
-    difference = float((found - torch.stack(expected)).abs().max())
-    if not difference <= (TOLERANCE if _computes_as_the_export(model) else 1):
+        expected, found = _expected(model.among(texts), files), _answers(folder / "load.py", files, texts)
+    difference = float((found - expected).abs().max())
+    backbone: Any = model.features.backbone
+    if backbone.checkpoint.precision == "fp32" and not difference <= TOLERANCE:  # others compute in another precision
         message = f"load.py differs from `quorate predict` by {difference:.2g} in a probability, so nothing is exported"
         raise ConfigError(message, hint="an export needs a backbone that prepares and encodes images as open_clip does")
 
 
-def _computes_as_the_export(model: Classifier) -> bool:
-    """In float32 on a CPU. Other arithmetic can move the answer for a picture that is unlike any training image."""
-    backbone: Any = model.features.backbone
-    return backbone.device == CPU and not backbone.image_variant and backbone.checkpoint.precision == "fp32"
+@torch.no_grad()
+def _expected(model: Classifier, files: list[Path]) -> torch.Tensor:
+    """The probabilities of `predict`. If it uses a GPU or bf16, those that it gives on a CPU in float32."""
+    backbone = model.features.backbone
+    if backbone.device == CPU and not backbone.image_variant:
+        return torch.stack([row for row in model.classify(files) if isinstance(row, torch.Tensor)])
+    images = torch.stack([read_input(file, backbone)[1] for file in files])
+    x = _export.ImageEncoder(backbone, model._blocks)(images) if model.module.cached else images
+    probabilities: torch.Tensor = model.module.cpu()(x)
+    return probabilities
 
 
 def _draw(folder: Path) -> list[Path]:

@@ -133,7 +133,8 @@ def export(
         if tag is None:
             _export.write(model.features.backbone, part / "backbone")
         _write(part, adapter, model, load_arguments(tag, fit=fit))
-        _self_check.check(part, model)
+        if not (tag and weights):  # load.py would download the tag, perhaps on a machine without internet
+            _self_check.check(part, model)
         for path, other in _other_models(adapter, clients).items():
             arguments = load_arguments(tag, "../" * len(path.parts), fit)
             _write(part / path, other, attached(other, model.features, plugins), arguments)

@@ -46,7 +46,7 @@ def test_logistic_keeps_them_with_the_sums_in_the_store(first, start):
     shutil.copy(first.adapter_file, "copy.safetensors")
     second = quorate.run(on("new", start_from=start), verbose=False)
     assert fewest_found(second) >= 9
-    assert said(second.details.warnings).startswith("the model keeps them, but no score of this run covers them")
+    assert said(second.details.warnings).startswith("the model keeps them only for images like that run's")
 
 
 @pytest.mark.slow

@@ -20,7 +20,7 @@ from quorate.orchestrator.cli.run import print_result
 from quorate.orchestrator.export import bundle
 from quorate.orchestrator.storage import lease
 from quorate.schemas.errors import ConfigError
-from quorate.workers.inference.adapter_file import read_adapter
+from quorate.workers.inference.adapter_file import Adapter, of_group, read_adapter
 from quorate.workers.methods.logistic import Logistic
 from quorate.workers.models._inner_blocks import InnerBlocks, WithStatistics, inner_blocks
 from quorate.workers.models.open_clip import OpenClip
@@ -121,6 +121,12 @@ def test_an_owner_that_took_no_part_gets_the_model_of_a_run_without_inner_blocks
     assert wide.details.accuracy.held_out["striped"].final == pytest.approx(share_right(visitors, "striped"))
 
 
+def test_visitors_do_not_get_the_thresholds_that_were_chosen_for_the_owners(wide):
+    adapter = read_adapter(wide.adapter_file)
+    tuned = Adapter(adapter.facts.model_copy(update={"thresholds": (0.1, 0.2, 0.3)}), adapter.tensors)
+    assert of_group(tuned, "visitors").facts.thresholds == ()
+
+
 def test_the_commands_say_which_model_is_for_whom(wide, narrow, capsys):
     for result in (wide, narrow):
         print_result(result.details, result.folder, as_json=False)
@@ -156,8 +162,10 @@ def test_masks_give_the_same_model(wide):
 
 def test_a_run_starts_from_a_model_with_or_without_statistics(wide, narrow):
     at_once = {"rounds": {"versions": 0, "in_flight": 2, "quorum": 2, "floor": 2}, "evaluate": {}}
-    for earlier, inner, expected in ((wide, True, wide), (narrow, True, narrow), (wide, False, narrow)):
-        started = run(start_from=str(earlier.folder), model=model(inner), **at_once)
+    unset = {"backbone": model()["backbone"]}
+    cases = (wide, model(), wide), (wide, unset, wide), (narrow, model(), narrow), (wide, model(False), narrow)
+    for earlier, section, expected in cases:
+        started = run(start_from=str(earlier.folder), model=section, **at_once)
         found = started.predict_proba(files("flat"))
         np.testing.assert_allclose(found, expected.predict_proba(files("flat")), atol=1e-3)
 
@@ -192,11 +200,20 @@ def test_the_export_its_model_for_visitors_and_onnx_predict_the_same(wide, narro
     assert "is for sites that took no part" in (alone / "README.md").read_text()
 
 
+@pytest.mark.slow
+def test_a_machine_with_bf16_exports_too(wide, monkeypatch):
+    monkeypatch.setattr(OpenClip, "image_variant", "bf16")
+    assert (wide.export("with-bf16") / "load.py").exists()
+
+
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("image", "error"),
     [("clip.encode_image(image)", "load.py fails"), ("encode(clip.eval(), -image, (1, 2, 3))", "load.py differs")],
 )
-def test_an_export_that_does_not_predict_the_same_is_not_written(wide, monkeypatch, image, error):
+@pytest.mark.parametrize("variant", ["", "bf16"])
+def test_an_export_that_does_not_predict_the_same_is_not_written(wide, monkeypatch, image, error, variant):
+    monkeypatch.setattr(OpenClip, "image_variant", variant)
     monkeypatch.setitem(bundle.INPUT, True, ("raw features", image))
     before = sys.argv[:], sys.path[:]
     with pytest.raises(ConfigError, match=error):

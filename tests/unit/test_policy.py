@@ -54,6 +54,7 @@ def task_of(bench: Bench, kind: Any) -> Any:
         ({"policy": {"backbones": ["google/siglip"]}}, {}, "(it allows google/siglip)"),
         ({"policy": {"backbones": [TOY]}}, {"method": OTHER_BACKBONE}, "does not allow backbone 'small'"),
         ({"policy": {"masks": True}}, {}, "sends only masked updates"),
+        ({"policy": {"inner_blocks": False}}, {"model": {"inner_blocks": True}}, "does not allow inner blocks"),
         ({"policy": {"epsilon": 8}}, {}, "requires differential privacy per image"),
         ({"policy": {"epsilon": 8}}, {"privacy": {"epsilon": 1}}, "requires differential privacy per image"),
         ({"policy": {"epsilon": 8, "unit": "group"}}, per_image(1), "requires differential privacy per group"),

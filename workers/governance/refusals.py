@@ -44,6 +44,8 @@ def of_task(site: SiteData, task: Task, experiment: Experiment) -> Iterator[Refu
         yield Refused(f"this site's policy does not allow method {shorten(method)!r}", hint=_allowed(policy.methods))
     for backbone in _backbones(experiment):
         yield from of_backbone(policy, backbone)
+    if experiment.model.inner_blocks and not policy.inner_blocks:
+        yield Refused("this site's policy does not allow inner blocks", hint="set model.inner_blocks: false")
     if (policy.masks or site.key_holder) and not experiment.secure_aggregation:
         yield Refused("this site sends only masked updates", hint="set secure_aggregation: true in the experiment")
     if site.key_holder:

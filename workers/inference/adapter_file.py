@@ -66,9 +66,8 @@ def of_group(adapter: Adapter, group: str | None) -> Adapter:
     """
     if group == VISITORS and adapter.facts.inner_blocks and adapter.facts.client is None:
         tensors = on_embedding(adapter.tensors)
-        return Adapter(
-            adapter.facts.model_copy(update={"inner_blocks": False, "sha256": fingerprint(tensors)}), tensors
-        )
+        changes = {"inner_blocks": False, "sha256": fingerprint(tensors), "thresholds": ()}  # those were the owners'
+        return Adapter(adapter.facts.model_copy(update=changes), tensors)
     models = by_group(adapter)
     groups = [] if set(models) == {ALL} else sorted(models)
     wanted = group or (VISITORS if VISITORS in groups else None)

@@ -35,6 +35,8 @@ def inner_blocks(backbone: Backbone) -> InnerBlocks:
     """The blocks after a quarter, half and three quarters of a vision transformer. Builds no model."""
     if not isinstance(backbone, Clip) or type(backbone).encode_images is not Clip.encode_images:
         return InnerBlocks()
+    if "multimodal_cfg" in backbone.checkpoint.architecture:  # CoCa's embedding is not the output of its tower
+        return InnerBlocks()
     vision = backbone.checkpoint.architecture["vision_cfg"]
     depth, width = vision.get("layers", 12), vision.get("width", 768)
     if name := vision.get("timm_model_name"):
