@@ -104,7 +104,8 @@ def private_features(sets: Sequence[Path]) -> Iterator[Cell]:
     for folder, epsilon in product(sets, EPSILONS[1:]):
         narrow = _private(folder, epsilon, PRIVATE_ARMS["masks, floor 4"])
         whole = Choice(name="benchmarks.photos.whole_feature:WholeFeature", params={"clip": narrow.model.backbone})
-        for name, changes in {"embedding": {"inner_blocks": True}, "with statistics": {"backbone": whole}}.items():
+        arms: dict[str, Changes] = {"embedding": {"inner_blocks": True}, "with statistics": {"backbone": whole}}
+        for name, changes in arms.items():
             model = Model.model_validate(narrow.model.model_copy(update=changes).model_dump())
             yield Cell(f"{epsilon}: {name}", folder.name, narrow.model_copy(update={"model": model}))
 

@@ -43,7 +43,7 @@ def main(folder: Path) -> None:
     agreed = experiment.Setting(experiment=asked, classes=tuple("abcd"), fingerprint=features.backbone.fingerprint)
     setting = agree(agreed, features)
     raw = image_features(features, with_statistics=True).images(find_images([folder])[0]).features
-    x = UnitParts((setting.dim, *setting.statistics))(raw.unique(dim=0))
+    x = UnitParts((setting.dim, *setting.statistics))(torch.unique(raw, dim=0))  # a copy would count as trained on
     found = {size: read_from_sums(setting, x, size) for size in SIZES if size + PROBES <= len(x)}
     rows = [[f"{size:,}", *(f"{value:.2f}" for value in numbers.values())] for size, numbers in found.items()]
     click.echo(markdown.table(["images in the sum", *next(iter(found.values()), ())], rows))

@@ -40,7 +40,7 @@ def main(images: Path) -> None:
             (root / name).mkdir()
             invitation = shutil.copy(root / ".quorate/up/sites" / f"{name}.invitation", root / name)
             data, ready = ([str(images / name)], '"event": "ready"') if name in sites else ([], "is connected")
-            _keep_running(stack, host, root / name, ["join", invitation, *data], ready)
+            _keep_running(stack, host, root / name, ["join", str(invitation), *data], ready)
         experiment = {key: value for key, value in quorate.init(images, verbose=False).items() if key != "data"}
         changes = {"name": "joint", "sites": sites, "secure_aggregation": True}
         (root / "joint.yaml").write_text(yaml.safe_dump(experiment | changes), encoding="utf-8")
