@@ -1,10 +1,15 @@
-"""Connections to Redis that go through the proxy of this process, if it has one."""
+"""Connections to Redis that go through the proxy of this process, if it has one, and that work on a slow line."""
 
 import socket
+from contextlib import suppress
+from typing import Any
 
 import redis
 
 from quorate.infra import proxy, tls
+
+_PIECE = 64 * 1024
+"""Bytes that are sent at a time. The socket's timeout then limits a stall, and not the whole of a long command."""
 
 
 class Connection(redis.Connection):
@@ -13,7 +18,15 @@ class Connection(redis.Connection):
     def _connect(self) -> socket.socket:
         opened: socket.socket = proxy.tunnel(self.host, self.port) or super()._connect()  # type: ignore[no-untyped-call]
         opened.settimeout(self.socket_timeout)
+        with suppress(AttributeError, OSError):  # or the wait for the answer begins with megabytes still to be sent
+            opened.setsockopt(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT, 2 * _PIECE)
         return opened
+
+    def send_packed_command(self, command: Any, check_health: bool = True) -> None:
+        """As the library's, in pieces."""
+        parts = map(memoryview, [command] if isinstance(command, bytes) else command)
+        pieces = [part[start : start + _PIECE] for part in parts for start in range(0, len(part), _PIECE)]
+        super().send_packed_command(pieces, check_health)  # type: ignore[no-untyped-call]
 
 
 class TlsConnection(redis.SSLConnection, Connection):

@@ -5,6 +5,7 @@ The machines are network namespaces. They share this machine's feature cache, so
 
 import json
 import shutil
+import signal
 import subprocess
 import sys
 import tempfile
@@ -27,6 +28,7 @@ KEY_HOLDER, STARTS_WITHIN_S = "keys", 600
 @click.argument("images", type=click.Path(exists=True, file_okay=False, resolve_path=True, path_type=Path))
 def main(images: Path) -> None:
     """Each folder in IMAGES is a site. The experiment is that of `quorate init`, with sites and masks."""
+    signal.signal(signal.SIGTERM, signal.default_int_handler)  # so that the servers and namespaces are removed
     sites = sorted(path.name for path in images.iterdir() if path.is_dir())
     with ExitStack() as stack:
         root = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="quorate-bench-")))
