@@ -11,6 +11,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from quorate.infra.blobs import BlobStore
+from quorate.infra.local.child_process import Child
 from quorate.infra.local.local_servers import INSTALL, start_s3, weed
 from quorate.schemas.errors import ConfigError
 
@@ -23,17 +24,19 @@ def runs_on_minio(folder: Path) -> bool:
     return (folder / "minio").exists() and not (folder / "s3").exists()
 
 
-def move_to_seaweedfs(folder: Path, fds: Sequence[int], cancelled: Callable[[], bool]) -> int | None:
+def move_to_seaweedfs(
+    folder: Path, fds: Sequence[int], cancelled: Callable[[], bool], started: Callable[[Child], object] = lambda _: None
+) -> int | None:
     """Copy the objects of a stopped stack, and check each copy. Returns their number, or None if it was cancelled.
 
-    Raises ConfigError, StoreError, BlobError.
+    started: gets each server, so that the caller can record its process. Raises ConfigError, StoreError, BlobError.
     """
     if weed() is None:
         raise ConfigError("--move-store needs SeaweedFS (weed)", hint=INSTALL.format("it"))
     draft = folder / "moving"
     shutil.rmtree(draft, ignore_errors=True)  # of a move that was killed
     try:
-        with _running(folder, fds) as source, _running(draft, fds) as target:
+        with _running(folder, fds, started) as source, _running(draft, fds, started) as target:
             count = _copy(source, target, cancelled)
         if count is not None:
             os.sync()  # the operator may delete the original next
@@ -55,12 +58,13 @@ def _copy(source: BlobStore, target: BlobStore, cancelled: Callable[[], bool]) -
 
 
 @contextmanager
-def _running(folder: Path, fds: Sequence[int]) -> Iterator[BlobStore]:
+def _running(folder: Path, fds: Sequence[int], started: Callable[[Child], object]) -> Iterator[BlobStore]:
     """The store that has data in the folder, or a new SeaweedFS."""
     from quorate.infra.s3_blobs import S3Blobs  # noqa: PLC0415  other starts need no client
 
     s3 = start_s3(folder, fds=fds, public=True)
     try:
+        started(s3.child)
         yield S3Blobs(s3.url, access_key=s3.access_key, secret_key=s3.secret_key, region="us-east-1")
     finally:
         s3.child.stop()

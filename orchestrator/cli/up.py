@@ -155,12 +155,17 @@ def _move_store(out: Console, lock: int, stopped: threading.Event) -> bool:
     if not runs_on_minio(FOLDER):
         print_lines(out, "nothing to move: this folder does not use MinIO")
         return True
-    with Status(out, "copying the objects from MinIO to SeaweedFS"):
-        count = move_to_seaweedfs(FOLDER, [lock], stopped.is_set)
+    servers = Stack(FOLDER, lock)  # its file `pids` names them if this process is killed
+    try:
+        with Status(out, "copying the objects from MinIO to SeaweedFS"):
+            count = move_to_seaweedfs(FOLDER, [lock], stopped.is_set, servers.add)
+    finally:
+        servers.stop()
     if count is None:
         print_lines(out, "stopped: this folder still uses MinIO")
         return False
-    print_lines(out, f"copied {counted(count, 'object')} to SeaweedFS; you can delete {FOLDER / 'minio'}")
+    print_lines(out, f"copied {counted(count, 'object')} to SeaweedFS")
+    print_lines(out, f"delete {FOLDER / 'minio'} once `quorate audit` passes for your runs")
     return True
 
 

@@ -95,7 +95,9 @@ def test_a_move_that_is_stopped_or_fails_changes_nothing(of_minio: Path, monkeyp
     def full(*_: object, **__: object) -> None:
         raise BlobError("no room")
 
-    assert move_to_seaweedfs(of_minio, [], iter([False, True]).__next__) is None
+    servers: list[object] = []
+    assert move_to_seaweedfs(of_minio, [], iter([False, True]).__next__, servers.append) is None
+    assert len(servers) == 2
     assert runs_on_minio(of_minio) and not (of_minio / "moving").exists()
     monkeypatch.setattr(S3Blobs, "put", full)
     with pytest.raises(BlobError, match="no room"):
