@@ -64,6 +64,15 @@ def quantile(risk: float, intervals: int) -> float:
     return NormalDist().inv_cdf(1 - risk / (2 * max(1, intervals)))
 
 
+def shared(part: Paired, owners: int) -> Paired:
+    """The part as it enters a mean if up to so many owners test on each of its units.
+
+    The square of a sum of m terms is at most m times the sum of their squares, and its cube m * m times that of their
+    cubes. So the mean is no surer than if each unit were summed over its owners. The result may exceed a Share.
+    """
+    return part.model_copy(update={"variance": owners * part.variance, "cubes": owners**2 * part.cubes})
+
+
 def difference(parts: Sequence[Paired], z: float, *, by_images: bool = False) -> Difference:
     """The mean of independent parts, with a margin of z standard errors. by_images: else each part counts the same.
 

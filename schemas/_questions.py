@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from functools import cached_property
 from typing import TYPE_CHECKING, Any
 
-from quorate.schemas._paired import RISK_OF_DETAILS, RISK_OF_MEANS, Asked, Paired, difference, quantile
+from quorate.schemas._paired import RISK_OF_DETAILS, RISK_OF_MEANS, Asked, Paired, difference, quantile, shared
 from quorate.schemas.benefit import BASELINES, Baselines, Benefit, Change, Gain, Question, gains
 from quorate.schemas.class_scores import Predictions, class_scores
 
@@ -16,6 +16,7 @@ UNREPORTED = "no owner has reported it for this version"
 EARLIER_RELEASE = "the workers were of an earlier release"
 SCORES_KEPT = "with this privacy, the sites keep their scores"
 NO_TIME = "the owners had no time for it; raise rounds.deadline_s"
+FEW_OWN_MODELS = "fewer than two owners have sent their own model in time (sites need share_own_model: true)"
 
 
 class Answers:
@@ -51,15 +52,21 @@ class Answers:
             equal_classes=self._question("equal_classes"),
             other_owners=self._question("other_owners"),
             personal=personal,
-            counts_images=bool(self._of_earlier_releases),
+            counting_images=tuple(sorted(self._of_earlier_releases)),
         )
 
     def change(self) -> Change | None:
         """This version against version 0; None unless the run has started from another one."""
         if not (self.experiment.get("start_from") and self.version):
             return None
+        if self.evaluations.start_differs:
+            return Change(not_asked=self.evaluations.start_differs)
         names, z = self.evaluations.classes, self._z_of_details
-        classes = {names[c]: difference(parts, z, by_images=True) for c, parts in sorted(self._classes.items())}
+        sharing = max(self._sharing.values(), default=1)
+        classes = {
+            names[c]: difference([shared(part, sharing) for part in parts], z, by_images=True)
+            for c, parts in sorted(self._classes.items())
+        }
         untested = tuple(name for name in names if name not in classes) if classes else ()
         return Change(**dict(self._question("earlier")), classes=classes, untested=untested)
 
@@ -80,7 +87,8 @@ class Answers:
         pairs = self._pairs.get(asked)
         if not pairs:
             return Question(not_asked=self._why_not(asked))
-        mean = difference(list(pairs.values()), quantile(RISK_OF_MEANS, len(self._pairs)))
+        parts = [shared(pair, min(len(pairs), self._sharing.get(name, 1))) for name, pair in pairs.items()]
+        mean = difference(parts, quantile(RISK_OF_MEANS, len(self._pairs)))
         owners = {name: difference([pair], self._z_of_details) for name, pair in pairs.items()}
         models = max(pair.models for pair in pairs.values())
         return Question(mean=mean, owners=owners if len(pairs) > 1 else dict.fromkeys(pairs, mean), models=models)
@@ -99,7 +107,7 @@ class Answers:
             )
             reasons["this method gives each owner another model"] = self._reported("no_shared_model")
             reasons["with masks or privacy, no site sends its own model"] = experiment.get("sites") and is_protected
-            reasons["it needs sites whose policy has share_own_model: true"] = experiment.get("sites")
+            reasons[FEW_OWN_MODELS] = experiment.get("sites")
         reasons[NO_TIME] = self._reported("alone_overdue")
         reasons["no two owners have the same joint model"] = asked == "other_owners"
         return _first_true(reasons)
@@ -128,6 +136,12 @@ class Answers:
             for number, pair in changes.items():
                 classes[int(number)].append(Paired.model_validate(pair))
         return {number: parts for number, parts in classes.items() if number < len(self.evaluations.classes)}
+
+    @cached_property
+    def _sharing(self) -> dict[str, int]:
+        """For each owner that shares test groups with others, the most owners that test on one of its groups."""
+        most = max(1, len(self.evaluations.clients))
+        return {owner: int(min(max(1, count), most)) for owner, count in self._reported("owners_per_group").items()}
 
     @cached_property
     def _z_of_details(self) -> float:

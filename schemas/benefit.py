@@ -97,8 +97,8 @@ class Benefit(Frozen):
     personal: Question | None = Field(
         None, exclude_if=operator.not_, description="personal against alone: question 1, or if `balanced` question 2"
     )
-    counts_images: bool = Field(
-        False, exclude_if=operator.not_, description="workers of an earlier release took each image for a patient"
+    counting_images: tuple[Name, ...] = Field(
+        (), exclude_if=operator.not_, description="owners whose older workers took each image for a patient"
     )
 
 

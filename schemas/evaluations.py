@@ -49,6 +49,7 @@ class Evaluations:
     classes: their names. predictions, zero_shot_predictions: of each owner whose worker reports them.
     facts: all that was reported, by version and owner. spec: the keys of `evaluate` in the `experiment`.
     keeps_scores: the run is on sites, and its privacy keeps all scores there.
+    start_differs: why version 0 is not the model that the run of `start_from` has reported; empty if it is.
     """
 
     def __init__(self, events: Iterable[Event] = ()) -> None:
@@ -69,6 +70,7 @@ class Evaluations:
         self.spec: Mapping[str, Any] = {}
         self.method = ""
         self.keeps_scores = False
+        self.start_differs = ""
         self.last_complete = -1
         for event in events:
             self.add(event)
@@ -80,6 +82,8 @@ class Evaluations:
             self.experiment = experiment = facts.get("experiment", {})
             self.spec, self.method = experiment.get("evaluate", {}), experiment.get("method", {}).get("name", "")
             self.keeps_scores = bool(experiment.get("sites")) and keeps_scores(experiment)
+        if event.event == "continued":
+            self.start_differs = facts.get("differs", "")
         if event.event in ("described", "joined"):
             self.clients |= facts["clients"]
             self.held_out |= set(facts["held_out"])

@@ -251,9 +251,14 @@ class Startup:
             adapter = starting_model.read(path)
             state = starting_model.with_model(state, adapter, agreed, self.plan.method)
         facts = adapter.facts.model_dump(mode="json", include={"run", "version", "sha256"})
+        experiment, method = agreed.experiment, self.plan.method
+        if differs := starting_model._why_another_model(state, adapter, experiment, method):
+            facts["differs"] = differs
         self.journal.record("continued", self.clock.now(), 0, **facts)
-        experiment = agreed.experiment
-        for reason in starting_model.warnings(adapter, experiment.seed, self.plan.method, experiment.model.prompts):
+        for reason in (
+            *starting_model.warnings(adapter, experiment.seed, method, experiment.model.prompts),
+            *starting_model._lost_inner_blocks(adapter, experiment, method),
+        ):
             self.journal.record("warned", self.clock.now(), 0, reason=reason)
         return state
 

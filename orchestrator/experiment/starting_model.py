@@ -12,7 +12,7 @@ from pathlib import Path
 import torch
 
 from quorate.orchestrator.storage import keys, run_folder, snapshots
-from quorate.schemas.errors import ConfigError
+from quorate.schemas.errors import ConfigError, PluginError
 from quorate.schemas.experiment import Experiment, Setting
 from quorate.schemas.messages import ALL, VISITORS
 from quorate.schemas.names import reading, unknown_names
@@ -20,6 +20,7 @@ from quorate.schemas.splits import EarlierRun, SplitChanges, SplitRecord
 from quorate.workers.inference.adapter_file import Adapter, by_group, of_group
 from quorate.workers.method import SOLVER, Method, State
 from quorate.workers.methods._visitors import needs_statistics
+from quorate.workers.plugins import plugin_class
 from quorate.workers.tensors import Tensors
 
 
@@ -114,7 +115,7 @@ def with_model(state: State, adapter: Adapter, agreed: Setting, method: Method) 
     """
     if problem := _mismatch(adapter, agreed, method):
         raise ConfigError(f"start_from: the model of run {adapter.facts.run} {problem}")
-    if adapter.facts.inner_blocks and not (method.traits.inner_blocks and agreed.experiment.model.inner_blocks):
+    if _drops_inner_blocks(adapter, agreed.experiment, method):
         adapter = of_group(adapter, VISITORS)
     earlier, moments = by_group(adapter), tuple(filter(None, method.traits.means))
     models = {}
@@ -171,6 +172,45 @@ def warnings(adapter: Adapter, seed: int, method: Method, prompts: Sequence[str]
         )
     if type(method).personal is not Method.personal:
         yield "start_from takes only the shared model, so personal ones start again (more rounds.versions keep them)"
+
+
+def _drops_inner_blocks(adapter: Adapter, experiment: Experiment, method: Method) -> bool:
+    return adapter.facts.inner_blocks and not (method.traits.inner_blocks and experiment.model.inner_blocks)
+
+
+def _lost_inner_blocks(adapter: Adapter, experiment: Experiment, method: Method) -> Iterator[str]:
+    """A warning if version 0 is only the earlier run's head for visitors."""
+    if _drops_inner_blocks(adapter, experiment, method):
+        yield (
+            f"run {adapter.facts.run} used inner blocks and this run does not, so it starts from the head for "
+            f"visitors, which may be weaker (keep model.inner_blocks and method {adapter.facts.method.name})"
+        )
+
+
+def _why_another_model(state: State, adapter: Adapter, experiment: Experiment, method: Method) -> str:
+    """Why `state`, which is version 0, may not be the model that the earlier run has reported; empty if it is."""
+    facts, prompts = adapter.facts, experiment.model.prompts
+    earlier: type[Method] = type(method)
+    if facts.method.name != experiment.method.name:
+        try:  # a name in a file must not import code
+            earlier = plugin_class("quorate.workers.methods", facts.method.name, allowed=())
+        except PluginError:
+            return f"run {facts.run} had a method from outside, which may have scored personal models"
+    has_groups = len(by_group(adapter)) > 1
+    reasons = {
+        f"run {facts.run} scored personal models, and version 0 lacks them": earlier.personal is not Method.personal,
+        "this method makes personal models of version 0": type(method).personal is not Method.personal,
+        f"version 0 lacks the inner blocks of run {facts.run}": _drops_inner_blocks(adapter, experiment, method),
+        f"version 0 lacks the groups of run {facts.run}": has_groups and not _keeps_groups(state, adapter),
+        f"run {facts.run} had other prompts": prompts and tuple(prompts) != facts.prompts,
+    }
+    return next((reason for reason, is_true in reasons.items() if is_true), "")
+
+
+def _keeps_groups(state: State, adapter: Adapter) -> bool:
+    """Whether each client of the earlier run begins in the group that it had."""
+    earlier = adapter.facts.groups
+    return bool(earlier) and all(state.assignment.get(client) == group for client, group in earlier.items())
 
 
 def _mismatch(adapter: Adapter, agreed: Setting, method: Method) -> str:

@@ -47,8 +47,11 @@ def _joining(report: Report) -> Iterator[str]:
     if benefit is None:
         yield from [f"none of the three questions was asked: {report.not_compared}"] if report.not_compared else []
         return
-    if benefit.counts_images or benefit.own_images is None:
+    if benefit.own_images is None or len(benefit.counting_images) == len(benefit.clients):
         yield "these intervals are of an earlier release, and count images, not patients"
+    elif benefit.counting_images:
+        old = listed(benefit.counting_images, MOST_NAMED)
+        yield f"workers of an earlier release count images, not patients, at {old}"
     subject = f"{benefit.baseline} (no federation)" if benefit.baseline else "joining"
     for topic in topics(report):
         yield _answer(topic.joint, subject, topic.words, owners)
@@ -103,7 +106,7 @@ def _advice(topic: Topic, own_images: Question | None) -> Iterator[str]:
     if mean is None:
         return
     if topic.key == "own_images" and any(d.sign < 0 and d.gain <= -_FAR for d in (mean, *topic.joint.owners.values())):
-        yield "the joint model is far worse there: check whether the owners' labels disagree"
+        yield "some owners do far better alone: their mixes of classes may differ, or their labels disagree"
     if topic.key == "equal_classes" and mean.sign < 0 and own_images and own_images.mean and own_images.mean.sign >= 0:
         yield "if rare classes matter, try method logistic with class_weight: balanced"
 

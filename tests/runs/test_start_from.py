@@ -177,6 +177,33 @@ def started(
     return starting_model.with_model(method.init(OF), Adapter(facts, tensors), agreed, method)
 
 
+@pytest.mark.parametrize(
+    ("changes", "assignment", "reason"),
+    [
+        ({}, {}, ""),
+        ({"method": {"name": "perada"}}, {}, "scored personal models"),
+        ({"method": {"name": "elsewhere:Method"}}, {}, "a method from outside"),
+        ({"inner_blocks": True}, {}, "lacks the inner blocks"),
+        ({"groups": {"ann": "a", "bob": "b"}}, {}, "lacks the groups"),
+        ({"groups": {"ann": "a", "bob": "b"}}, {"ann": "a", "bob": "b"}, ""),
+    ],
+)
+def test_a_run_knows_when_version_0_is_not_the_reported_model(
+    changes: dict[str, Any], assignment: dict[str, str], reason: str
+) -> None:
+    experiment, method = OF.experiment, load("quorate.workers.methods", OF.experiment.method)
+    tensors = flatten_groups({group: {"w": torch.zeros(1)} for group in ("ab" if "groups" in changes else [ALL])})
+    facts = {
+        "method": experiment.method, "classes": OF.classes, "prompts": experiment.model.prompts or ("a {}",),
+        "backbone": {"name": "toy"}, "run": "earlier", "backbone_fingerprint": OF.fingerprint, "version": 7,
+        "sha256": fingerprint(tensors),
+    }  # fmt: skip
+    adapter = Adapter(AdapterFacts.model_validate(facts | changes), tensors)
+    found = starting_model._why_another_model(State({}, assignment=assignment), adapter, experiment, method)
+    assert reason in found and bool(found) == bool(reason)
+    assert any(starting_model._lost_inner_blocks(adapter, experiment, method)) == ("inner_blocks" in changes)
+
+
 @pytest.mark.parametrize("name", sorted(set(names("quorate.workers.methods")) - {"local_only", "zero_shot"}))
 def test_every_method_goes_on_from_its_own_model(name: str) -> None:
     method: Method = load("quorate.workers.methods", Choice(name=name))

@@ -82,6 +82,32 @@ def test_the_second_question_is_the_same_whatever_the_score():
 
 
 @pytest.mark.slow
+def test_more_scanners_of_the_same_patients_narrow_no_mean():
+    margins = []
+    for scanners in (2, 4):
+        root = Path(f"scanners{scanners}")
+        for number in range(24):
+            part, kind = ("train", "val", "test")[number % 3], ("dark", "light")[number % 2]
+            for scanner in range(scanners):
+                draw(
+                    root / f"s{scanner}" / part / kind / f"p{number}", 60 + 130 * (number % 2), 1, 24 * scanner + number
+                )
+        rounds = {"versions": 2, "in_flight": scanners, "quorum": scanners, "floor": 2}
+        margins.append(run(root, "{owner}/{split}/{class}/{group}/*", rounds=rounds).questions[0]["margin"])
+    assert margins[1] == pytest.approx(margins[0], rel=0.1)
+
+
+@pytest.mark.slow
+def test_personal_models_are_not_compared_with_a_version_0_that_lacks_them():
+    paint(Path("images"))
+    asked = {"method": "perada", "public": {"name": "folder", "params": {"root": str(next(Path("images").iterdir()))}}}
+    asked["rounds"] = {"versions": 1, "in_flight": 3, "quorum": 3, "floor": 2}
+    run("images", name="old", **asked)
+    said = run("images", name="new", start_from="old", **asked).verdicts[-1]
+    assert said == "not compared with the earlier model: run old scored personal models, and version 0 lacks them"
+
+
+@pytest.mark.slow
 def test_more_frames_of_the_same_patients_narrow_no_interval():
     margins, groups = [], []
     for frames in (1, 5):

@@ -72,7 +72,8 @@ def test_personal_models_do_not_hide_a_joint_model_that_fails_one_owner():
     found = report(ann=answering(0.1, personal=0.8), bob=answering(0.9, personal=0.9))
     said = list(verdicts(found))
     assert said[0].startswith("joining hurt on the owners' own images (-30.0")
-    assert said[1] == "joining hurt on the owners' own images at ann" and "labels disagree" in said[2]
+    assert said[1] == "joining hurt on the owners' own images at ann"
+    assert "mixes of classes" in said[2] and "labels disagree" in said[2]
     assert said[3].startswith("personal models: too few images to tell on the owners' own images (+5.0")
     assert found.benefit.mean.gain == pytest.approx(0.05)
     assert max(map(len, printed(found).splitlines())) <= 80
@@ -83,7 +84,7 @@ def test_personal_models_do_not_hide_a_joint_model_that_fails_one_owner():
     [
         ({"evaluate": {"per_class": False}}, {}, "equal_classes", "evaluate.per_class is false"),
         ({"sites": ["a", "b"]}, {"balanced_withheld": 1}, "equal_classes", "withhold scores per class"),
-        ({"sites": ["a", "b"]}, {}, "other_owners", "share_own_model: true"),
+        ({"sites": ["a", "b"]}, {}, "other_owners", "fewer than two owners have sent their own model"),
         ({"sites": ["a", "b"], "secure_aggregation": {"max_value": 8}}, {}, "other_owners", "with masks or privacy"),
         ({}, {"no_shared_model": 1}, "other_owners", "each owner another model"),
         ({}, {"alone_overdue": 1}, "equal_classes", "raise rounds.deadline_s"),
@@ -125,6 +126,25 @@ def test_a_run_that_starts_from_another_names_the_classes_that_got_worse_or_were
         "much lower, but with too few images to tell: y (100 to 50 %)",
         "1 class had no test image, and may be forgotten: z",
     ]
+
+
+def test_only_the_owners_of_an_earlier_release_are_said_to_count_images():
+    said = list(verdicts(report(ann=answering(0.9), bob=owner(0.9))))
+    assert said[0] == "workers of an earlier release count images, not patients, at bob"
+
+
+def test_a_second_owner_with_the_same_patients_does_not_narrow_the_mean():
+    each = answering(0.9) | {"owners_per_group": 2.0}
+    once, twice = report(ann=answering(0.9)), report(ann=each, bob=each)
+    assert twice.benefit.own_images.mean.margin == pytest.approx(once.benefit.own_images.mean.margin)
+    assert twice.benefit.own_images.owners == report(ann=answering(0.9), bob=answering(0.9)).benefit.own_images.owners
+
+
+def test_a_version_0_that_is_not_the_earlier_model_is_not_compared():
+    continued = make_event("continued", 0.0, 0, run="old", differs="run old had other prompts")
+    facts = {"accuracy": 1.0, "comparisons": {"earlier": pair(1.0, 0.5, 50)}}
+    found = report(started(start_from="old", evaluate={"alone": False}), continued, ann=facts)
+    assert list(verdicts(found))[1:] == ["not compared with the earlier model: run old had other prompts"]
 
 
 def test_a_model_that_always_names_one_class_is_exposed():

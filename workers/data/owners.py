@@ -1,5 +1,6 @@
 """Divides images among owners: clients, which train, and owners of held-out domains, which are only evaluated."""
 
+from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
@@ -75,6 +76,18 @@ class Owners:
     ignored: int = 0
     notes: tuple[str, ...] = ()
     objective: Objective = "single_label"
+
+    @cached_property
+    def _owners_per_group(self) -> dict[str, int]:
+        """For each client that shares test groups with others, the most clients that test on one of its groups."""
+        tested = {
+            name: {owner.images.groups[i] for i in owner.parts.test.tolist()}
+            for name, owner in self.clients.items()
+            if owner.images.groups
+        }
+        counts = Counter(group for groups in tested.values() for group in groups if group)
+        most = {name: max((counts[group] for group in groups), default=1) for name, groups in tested.items()}
+        return {name: count for name, count in most.items() if count > 1}
 
     def check_objective(self, wanted: Objective) -> None:
         """Raises ConfigError if the images do not have what a run wants to learn."""

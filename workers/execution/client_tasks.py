@@ -256,6 +256,8 @@ class ClientTask:
         earlier = None if first is None else self._score(first, examples, owner.parts.test)
         if boxes:
             metrics["queries"] = float(sum(box.queries for box in boxes) - queries)
+        if not self.resources.site and (sharing := self._owners._owners_per_group.get(slot.client)):
+            metrics["owners_per_group"] = float(sharing)
         encodes += images_used(examples.x)
         before = None
         if self._measures_zero_shot:
