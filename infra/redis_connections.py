@@ -24,7 +24,7 @@ class Connection(redis.Connection):
 
     def send_packed_command(self, command: Any, check_health: bool = True) -> None:
         """As the library's, in pieces."""
-        parts = map(memoryview, [command] if isinstance(command, bytes) else command)
+        parts = [memoryview(part) for part in ([command] if isinstance(command, bytes) else command)]
         pieces = [part[start : start + _PIECE] for part in parts for start in range(0, len(part), _PIECE)]
         super().send_packed_command(pieces, check_health)  # type: ignore[no-untyped-call]
 

@@ -60,7 +60,7 @@ class Answers:
         if not (self.experiment.get("start_from") and self.version):
             return None
         if self.evaluations.start_differs:
-            return Change(not_asked=self.evaluations.start_differs)
+            return Change.model_validate({"not_asked": self.evaluations.start_differs})
         names, z = self.evaluations.classes, self._z_of_details
         sharing = max(self._sharing.values(), default=1)
         classes = {

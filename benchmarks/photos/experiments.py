@@ -203,10 +203,12 @@ def _conditions(folder: Path) -> dict[str, Changes]:
 
 
 def _private(folder: Path, epsilon: float, changes: Changes) -> Experiment:
-    """With privacy per image. A set with two domains gets two owners for each, so that all have four."""
+    """With privacy per image. All sets get four owners: two for each of two domains, or simulated ones for three."""
     changes = changes | {"privacy": {"epsilon": epsilon, "delta": DELTA, "unit": "image"}, "evaluate": LAST_ONLY}
     if _proposed(folder)["rounds"]["in_flight"] == 2:
         changes["data"] = {"partition": {"name": "by_domain", "params": {"clients_per_domain": 2}}}
+    if _proposed(folder)["rounds"]["in_flight"] == 3:
+        changes["data"] = _simulated_owners(4, alpha=0.5)["data"]
     return read(_on_embedding(folder), None, changes)
 
 
