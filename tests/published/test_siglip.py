@@ -99,7 +99,15 @@ def test_auto_is_near_fp32_and_texts_have_the_bits_of_a_full_batch(
     monkeypatch.setattr("quorate.workers.device.has_fast_bf16", lambda _: True)
     auto = OpenClip(OpenClip.Params(repo=PUBLISHED, precision="auto"))
     rounded, exact = (Features(clip, Path("other-cache")).images([Path(NEW[0])]).features for clip in (auto, siglip))
-    assert 0 < (rounded - exact).norm() < 0.02 * exact.norm()
+    error = (rounded - exact).norm()
+    assert 0 < error < 0.02 * exact.norm() or error == pytest.approx(error_of_autocast(siglip, exact), rel=0.05)
+
+
+@torch.no_grad()
+def error_of_autocast(siglip: OpenClip, exact: torch.Tensor) -> float:
+    """That of the unchanged tower. Without AVX-512, torch's stand-in kernels for bf16 round more than 2 %."""
+    with Image.open(NEW[0]) as image, torch.autocast("cpu", torch.bfloat16):
+        return float((siglip.image_tower()(siglip.preprocess(image)[None]).float() - exact).norm())
 
 
 def test_the_fingerprint_stays_and_init_knows_the_size(siglip: OpenClip) -> None:
