@@ -100,8 +100,9 @@ DISCLOSURES = (
         is_sent=lambda experiment: _counts_validation(experiment) and not keeps_scores(experiment),
     ),
     Disclosure(
-        "a linear model of one client's training and validation images, without mask or noise, for the coordinator "
-        "and the other sites that send one; it can show which classes the client has, and whether an image was used",
+        "two linear models of one client's training and validation images, without mask or noise, for the coordinator "
+        "and the other sites that send theirs; they can show which classes the client has, and whether an image was "
+        "used",
         {"ClientResult": "own_model"},
         when="only with `share_own_model: true` in the site's policy, and never with `privacy` or `secure_aggregation`",
         is_sent=lambda experiment: not (experiment.get("privacy") or experiment.get("secure_aggregation")),

@@ -17,7 +17,7 @@ PAGE = machine.ROOT / "docs" / "photos-methods.md"
 INTRODUCTION = f"""\
 # All methods on photographs
 
-This page compares the methods, and privacy, on [six sets of photographs](photos.md#the-sets-of-the-published-figures).
+This page compares methods and privacy on six of the [sets of photographs](photos.md#the-sets-of-the-published-figures).
 All of them get the embedding of `{experiments.BACKBONE}`, without inner blocks. Otherwise each run is
 the experiment that `quorate init` writes. Figures are the owners' mean test accuracy in percent.
 `make bench-photos SETS=FOLDER` writes this page.

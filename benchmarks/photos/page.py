@@ -30,7 +30,9 @@ images, on which the joint model does not train. The sets with real owners come 
 """
 
 VERDICTS = """\
-A run says "helped" or "hurt" only if its interval excludes zero. With 90 to 280 test images that takes several points.
+A run says "helped" or "hurt" only if its interval excludes zero. With 90 to 280 test images the intervals are wide.
+A difference of 6 points stayed undecided on the first question, and one of 24 on the second, where rare classes have
+few images.
 """
 
 RECOMMENDED = """\
@@ -56,7 +58,8 @@ VISITORS = """\
 
 Each real owner in turn is held out, and the others train. The figures are the balanced accuracy on all images of the
 held-out owner, as the mean over these owners, with seed 0. The model for visitors is the one that a run without inner
-blocks trains.
+blocks trains. Neither model is better everywhere: for single owners, that for visitors was between 11 points worse and
+9 points better.
 """
 
 DISTURBED = """\
@@ -77,7 +80,8 @@ PRIVATE = """\
 
 `clipped_logistic` adds noise to every number of a feature, so more numbers can cost more than they bring. These are
 accuracies on the validation images, with four owners, masks, floor 4 and one draw of the noise. The statistics are not
-standardised here, because their variances would have to come out of the privacy budget too.
+standardised here, because their variances would have to come out of the privacy budget too. Here `blood-cells` has
+simulated owners, and each type of solar cell is split in two.
 """
 
 SETS = """\
@@ -111,7 +115,7 @@ def _sections(folder: Path) -> Iterator[str]:
     if found := newest("resnet", folder):
         yield from (RESNET, table("", found, _resnet(found, main.like(found))), place(found))
     if found := newest("visitors", folder):
-        names = {"held_out_visitors": "**the model for visitors**", "held_out_owners": "the owners' model"}
+        names = {"held_out_visitors": "the model for visitors", "held_out_owners": "the owners' model"}
         yield from (VISITORS, table("", found, _named(found, names)), place(found))
     if found := newest("disturbed", folder):
         calm = main.like(found).means("logistic", "joint")

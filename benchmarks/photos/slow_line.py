@@ -61,7 +61,7 @@ def _slow_down(host: Host) -> None:
 def _keep_running(stack: ExitStack, host: Host, folder: Path, words: list[str], ready: str) -> None:
     child = start(words[0], host.command(*QUORATE, *words), folder, cwd=folder)
     stack.callback(child.stop)
-    wait_for(lambda: ready in child.log.read_text(), child, STARTS_WITHIN_S)
+    wait_for(lambda: ready in child.log.read_text(encoding="utf-8"), child, STARTS_WITHIN_S)
 
 
 if __name__ == "__main__":

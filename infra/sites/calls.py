@@ -29,6 +29,8 @@ from quorate.schemas.errors import SettingsError, StoreError, StoreUnavailable
 MAX_BYTES = 64 * 2**20
 """The longest answer. Redis holds it in memory."""
 PATIENCE_S = 120.0
+_SLOWEST = 50_000
+"""Bytes of an answer per second that a caller waits beyond PATIENCE_S: about 0.5 Mbit/s on the line."""
 
 Answer = tuple[int, bytes]
 """An HTTP status and a body."""
@@ -57,8 +59,8 @@ class Caller:
         self._bus: Any = connect(settings.bus_url)
         self._state: Any = connect(settings.state_url)
 
-    def call(self, path: str, body: bytes) -> Answer:
-        """The site's answer. It fails at once if the site is offline."""
+    def call(self, path: str, body: bytes, size: int = 0) -> Answer:
+        """The site's answer. size: its expected bytes. It fails at once if the site is offline."""
         request = Request(inbox=f"@{secrets.token_hex(16)}", path=path, body=body.decode())
         text, requests = request.model_dump_json(), KEYS + queue(self._site)
         message = f"{self._keys.current().sign_task(self._site, text)}\n{text}"
@@ -66,7 +68,7 @@ class Caller:
             self._check_online()
             self._bus.lpush(requests, message)
             try:
-                fields = self._wait(inbox(self._site, request.inbox))
+                fields = self._wait(inbox(self._site, request.inbox), PATIENCE_S + size // _SLOWEST)
             finally:
                 self._bus.lrem(requests, 0, message)
                 self._state.delete(inbox(self._site, request.inbox))
@@ -77,13 +79,13 @@ class Caller:
                 return int(status), base64.b64decode(data)
         raise StoreUnavailable(f"an answer of the key holder {self._site} is not valid", hint="is its key retired?")
 
-    def _wait(self, stream: str) -> dict[str, str]:
-        until = time.monotonic() + PATIENCE_S
+    def _wait(self, stream: str, patience_s: float) -> dict[str, str]:
+        until = time.monotonic() + patience_s
         while time.monotonic() < until:
             for entries in dict(self._state.xread({stream: START}, count=1, block=1000) or ()).values():
                 return dict(entries[0][1])
             self._check_online()
-        raise StoreUnavailable(f"the key holder {self._site} has not answered in {PATIENCE_S:g} s")
+        raise StoreUnavailable(f"the key holder {self._site} has not answered in {patience_s:g} s")
 
     def _check_online(self) -> None:
         if not self._state.exists(key(claim_name(self._site), "lease")):

@@ -180,12 +180,20 @@ def read(experiment: Source, name: str | None, changes: Mapping[str, Any]) -> Ex
     elif not isinstance(experiment, Mapping | Experiment):
         raise ConfigError(f"an experiment is a YAML file, a dict or 'demo', not {type(experiment).__name__}")
     else:
-        values = experiment.model_dump(exclude_unset=True) if isinstance(experiment, Experiment) else experiment
+        values = _set_keys(experiment) if isinstance(experiment, Experiment) else experiment
         document = Document({"name": name or "run", **_plain(values)}, "the argument")
     document.change(_plain(changes))
     if path is None and "method" not in document.changed():
         _keep_fedclip(document)
     return parse_experiment(document, folder)
+
+
+def _set_keys(experiment: Experiment) -> dict[str, Any]:
+    """The keys that an experiment sets. A dump leaves out `inner_blocks: false`, which `start_from` must not undo."""
+    values = experiment.model_dump(exclude_unset=True)
+    if "inner_blocks" in experiment.model.model_fields_set:
+        values["model"]["inner_blocks"] = experiment.model.inner_blocks
+    return values
 
 
 def _keep_fedclip(document: Document) -> None:

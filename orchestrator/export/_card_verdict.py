@@ -25,7 +25,7 @@ def sections(report: Report, events: Sequence[Event], evaluations: Evaluations, 
     if (earlier := first(events, ContinuedEvent).run) or report.change:
         yield "## The earlier model"
         run = f"run {code(earlier)}" if earlier else "an earlier run"
-        yield f"Version 0 was the result of {run}. So this model has also learned from the images of that run."
+        yield f"This run started from {run}. So this model has also learned from the images of that run."
         yield from filter(None, [_list(verdict._change(report))])
         for rows in _tables.change(report, ROWS):
             yield from _table(rows)

@@ -133,8 +133,6 @@ def export(
         if tag is None:
             _export.write(model.features.backbone, part / "backbone")
         _write(part, adapter, model, load_arguments(tag, fit=fit))
-        if not (tag and weights):  # load.py would download the tag, perhaps on a machine without internet
-            _self_check.check(part, model)
         for path, other in _other_models(adapter, clients).items():
             arguments = load_arguments(tag, "../" * len(path.parts), fit)
             _write(part / path, other, attached(other, model.features, plugins), arguments)
@@ -144,6 +142,8 @@ def export(
             fit_of(_export.preprocessing(model.features.backbone)), group == VISITORS and not adapter.facts.group,
         )  # fmt: skip
         (part / "README.md").write_text(model_card.write(card), encoding="utf-8")
+        if not (tag and weights):  # load.py would download the tag, perhaps on a machine without internet
+            _self_check.check(part, model)
     return card.personal_note
 
 

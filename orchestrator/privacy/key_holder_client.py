@@ -35,7 +35,7 @@ class RemoteKeyHolder:
 
     def _call(self, path: str, body: bytes | None, *, size: int) -> bytes:
         """The answer, which must have `size` bytes."""
-        status, data = self._request(path, body)
+        status, data = self._request(path, body, size)
         if status == HTTPStatus.UNPROCESSABLE_ENTITY:
             raise MaskRefused(data[:300].decode(errors="replace"))
         if status >= HTTPStatus.INTERNAL_SERVER_ERROR:
@@ -44,7 +44,7 @@ class RemoteKeyHolder:
             raise SettingsError(f"{self.url} is not a key holder (status {status})", hint=HINT)
         return data
 
-    def _request(self, path: str, body: bytes | None) -> tuple[int, bytes]:
+    def _request(self, path: str, body: bytes | None, size: int) -> tuple[int, bytes]:
         try:
             with urllib3.PoolManager(timeout=TIMEOUT, retries=False) as http:
                 answer = http.request("POST" if body else "GET", f"{self.url}/{path}", body=body)
@@ -68,12 +68,12 @@ class InvitedKeyHolder(RemoteKeyHolder):
         """As KeyHolder. Raises ConfigError at the first update if the sum would be too long."""
         if 4 * request.terms.length > self._max_bytes:
             message = f"an invited key holder takes updates of at most {self._max_bytes >> 20} MiB"
-            hint = "train a smaller adapter, leave out model.inner_blocks, or use `quorate key-holder serve`"
+            hint = "train a smaller adapter, set model.inner_blocks: false, or use `quorate key-holder serve`"
             raise ConfigError(message, hint=hint)
         super().check(request)
 
-    def _request(self, path: str, body: bytes | None) -> tuple[int, bytes]:
-        return self._caller.call(path, body or b"")
+    def _request(self, path: str, body: bytes | None, size: int) -> tuple[int, bytes]:
+        return self._caller.call(path, body or b"", size)
 
 
 def connect(url: str) -> KeyHolder | RemoteKeyHolder:

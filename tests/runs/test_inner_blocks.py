@@ -16,6 +16,7 @@ from safetensors.torch import save_file
 from torch.nn import functional
 
 import quorate
+from quorate.orchestrator.api.functions import read
 from quorate.orchestrator.cli.run import print_result
 from quorate.orchestrator.export import bundle
 from quorate.orchestrator.storage import lease
@@ -168,6 +169,11 @@ def test_a_run_starts_from_a_model_with_or_without_statistics(wide, narrow):
         started = run(start_from=str(earlier.folder), model=section, **at_once)
         found = started.predict_proba(files("flat"))
         np.testing.assert_allclose(found, expected.predict_proba(files("flat")), atol=1e-3)
+
+
+def test_an_experiment_object_that_turns_them_off_stays_so_after_start_from(wide):
+    given = small(Path("images").absolute(), model=model(inner_blocks=False), start_from=str(wide.folder))
+    assert not read(given, None, {}).model.inner_blocks
 
 
 @pytest.mark.slow

@@ -51,8 +51,8 @@ made = runpy.run_path(script)
 torch, clip, adapter = made["torch"], made["clip"], made["adapter"]
 with torch.no_grad():
     batch = torch.stack([made["preprocess"](made["decode"](path.read_bytes())) for path in made["images"]])
-    encodes = "encode_image" in open(script).read()  # a model inside the image tower takes the images
-    rows = adapter(clip.encode_image(batch) if encodes else batch).tolist()
+    encodes = "raw features ->" in open(script).read()  # a model inside the image tower takes the images
+    rows = adapter(made["encode"](clip, batch, made["config"]["inner_block_numbers"]) if encodes else batch).tolist()
 print(json.dumps([dict(zip(made["classes"], row)) for row in rows]))
 """
 """Runs load.py where nothing of Quorate can be imported; the last line is the probabilities of all images together."""

@@ -7,11 +7,12 @@ from unittest.mock import MagicMock
 import pytest
 from click.testing import CliRunner
 
+from quorate.infra.sites import calls
 from quorate.orchestrator.cli.app import quorate
 from quorate.orchestrator.privacy.key_holder import KeyHolder
 from quorate.orchestrator.privacy.key_holder_client import RemoteKeyHolder, connect
 from quorate.orchestrator.privacy.masked_sum import sealed_seed
-from quorate.schemas.errors import ConfigError
+from quorate.schemas.errors import ConfigError, StoreUnavailable
 from quorate.schemas.privacy import MaskRequest, Protection, Terms
 from quorate.workers.execution.site import Site, read_site
 from quorate.workers.privacy.protected_update import MASKED
@@ -94,3 +95,14 @@ def test_an_invited_key_holder_is_not_asked_for_a_sum_of_more_than_64_mib(monkey
     assert not call.called
     holder.check(MaskRequest(terms=Terms(run="toy", length=most, threshold=2), seeds=[]))
     assert call.call_args.args[0] == "check"
+
+
+def test_the_wait_for_an_invited_key_holder_grows_with_the_sum(monkeypatch):
+    caller = calls.Caller.__new__(calls.Caller)
+    caller._site, caller._keys, caller._bus, caller._state = "keys", MagicMock(), MagicMock(), MagicMock()
+    caller._wait = MagicMock(side_effect=StoreUnavailable("no answer"))
+    monkeypatch.setattr(calls, "Caller", lambda settings, site: caller)
+    with pytest.raises(StoreUnavailable):
+        connect("site:keys").sum_masks(MaskRequest(terms=Terms(run="toy", length=7_000_000, threshold=2), seeds=[]))
+    in_base64_at_1_mbit_s = 4 * 7_000_000 * 4 / 3 * 8 / 1e6
+    assert caller._wait.call_args.args[1] > in_base64_at_1_mbit_s

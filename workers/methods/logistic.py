@@ -120,7 +120,7 @@ class Logistic(Method):
         "can tell from these sums whether it was trained on, and read its label. That is certain in a sum of a few "
         "hundred images. With more images it fades, but does not end, and with `model.inner_blocks` it fades more "
         "slowly. The sums also show about the mean feature of each class. With `secure_aggregation` the orchestrator "
-        "sees the same, but only in the sum over all clients. Privacy per image or group prevents it. Down: the "
+        "sees the same, but only in sums over several clients. Privacy per image or group limits it. Down: the "
         "candidates."
     )
     paper = (

@@ -83,7 +83,7 @@ class Config(BaseModel):
     text_config: _Text = _Text()
     vision_config: _Vision = _Vision()
 
-    def architecture(self, vocabulary: Path) -> dict[str, Any]:
+    def architecture(self, vocabulary: Path = Path(VOCABULARY)) -> dict[str, Any]:
         """The model config for open_clip."""
         text = self.text_config.for_open_clip()
         if vocabulary.name == GEMMA_VOCABULARY:  # an export's tokenizer would keep capital letters
