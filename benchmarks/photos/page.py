@@ -72,8 +72,9 @@ without one of two owners. *Absent*: a quarter of the tasks get no answer.
 SIGLIP2 = f"""\
 ## SigLIP 2
 
-The joint model on `{experiments.SIGLIP2}`, as means of {experiments.CONDITION_SEEDS} seeds. It gains less than half a point on the
-validation images, which is not worth a download of 1.5 GB. So `quorate init` writes SigLIP.
+The joint model on `{experiments.SIGLIP2}`, as means of {experiments.CONDITION_SEEDS} seeds.
+It gains less than half a point on the validation images, which is not worth a download of 1.5 GB. So `quorate init`
+writes SigLIP.
 """
 
 PRIVATE = """\
