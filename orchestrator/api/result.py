@@ -321,14 +321,13 @@ class Result:
     @cached_property
     @python_hints()
     def _classifier(self) -> "Classifier":
-        from quorate.orchestrator.export.client_model import chosen  # noqa: PLC0415
-        from quorate.workers.inference.adapter_file import with_weights  # noqa: PLC0415
-        from quorate.workers.inference.classifier import classifier  # noqa: PLC0415
+        from quorate.orchestrator.export._open_model import model_at  # noqa: PLC0415
         from quorate.workers.standard_settings import standard_settings  # noqa: PLC0415
 
         with standard_settings():
-            adapter = with_weights(
-                chosen(self._adapter, self._group, self._client, self._plugins, self._site), self._weights
-            )
-            self._check_unchanged()
-            return classifier(adapter, settings.read().cache, self._plugins)
+            opened = model_at(
+                self._adapter, group=self._group, client=self._client, site=self._site, weights=self._weights,
+                plugins=self._plugins,
+            )  # fmt: skip
+        self._check_unchanged()
+        return opened.classifier

@@ -1,15 +1,19 @@
-"""How `predict` and `export` choose a result."""
+"""How the commands that use a model choose it."""
 
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from tempfile import TemporaryDirectory
+from typing import TYPE_CHECKING, Any
 
 import click
 
 from quorate.orchestrator.cli.options import BEST, CLIENT, GROUP, PLUGIN, SITE, WEIGHTS, together
 from quorate.orchestrator.export.result_lookup import Found, Wanted, find_result
 from quorate.orchestrator.formatting import print_error
+
+if TYPE_CHECKING:
+    from quorate.orchestrator.export._open_model import Opened
 
 VERSION = click.option(
     "--version", type=click.IntRange(0), metavar="N", help="Use this stored version, also while the run goes on."
@@ -28,3 +32,18 @@ def result_folder(wanted: Wanted) -> Iterator[Found]:
         if found.note:
             print_error(found.note)
         yield found
+
+
+@contextmanager
+def _opened_model(
+    model: str | Path, *, group: str | None, weights: Path | None, plugins: tuple[str, ...], **choice: Any
+) -> Iterator["Opened"]:
+    """The model that the options of MODEL choose. Prints its notes on stderr."""
+    from quorate.orchestrator.export._open_model import open_model  # noqa: PLC0415
+    from quorate.workers.device import use_exact_arithmetic  # noqa: PLC0415
+
+    use_exact_arithmetic()
+    with open_model(Wanted(str(model), **choice), group=group, weights=weights, plugins=plugins) as opened:
+        for note in opened.notes:
+            print_error(note)
+        yield opened

@@ -11,7 +11,8 @@ from pydantic import ValidationError
 from quorate.infra import settings
 from quorate.infra.runtime import connect_blobs
 from quorate.orchestrator.export import _self_check, decoding_copy, model_card
-from quorate.orchestrator.export.client_model import chosen, has_personal_models, personal_adapters
+from quorate.orchestrator.export._open_model import model_at
+from quorate.orchestrator.export.client_model import has_personal_models, personal_adapters
 from quorate.orchestrator.storage import run_folder
 from quorate.orchestrator.storage.journal import read_journal
 from quorate.orchestrator.storage.outages import warn_once
@@ -23,8 +24,8 @@ from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Fit
 from quorate.schemas.messages import VISITORS
 from quorate.workers.inference import adapter_file, onnx_model
-from quorate.workers.inference.adapter_file import Adapter, with_weights
-from quorate.workers.inference.classifier import Classifier, attached, classifier
+from quorate.workers.inference.adapter_file import Adapter
+from quorate.workers.inference.classifier import Classifier, attached
 from quorate.workers.models import _block_statistics, _export
 from quorate.workers.models._fit import RESIZE_MODES, fit_of
 from quorate.workers.standard_settings import standard_settings
@@ -121,10 +122,11 @@ def export(
         raise ConfigError(f"{to} exists already", hint="name a new folder")
     if onnx:
         onnx_model.require_libraries()
-    adapter = chosen(run_folder.find_best(folder) if best else folder, group, client, plugins, site)
+    source = run_folder.find_best(folder) if best else folder
+    opened = model_at(source, group=group, client=client, site=site, weights=weights, plugins=plugins)
+    adapter, model = opened.adapter, opened.classifier
     report, events = read_report(folder / "report.json"), read_journal(folder)
     environment, tag, fit = settings.read(), _export.tag(adapter.facts.backbone), adapter.facts.fit
-    model = classifier(with_weights(adapter, weights), environment.cache, plugins)
     is_personal = client is None and not report.privacy and has_personal_models(adapter.facts.method.name)
     are_stored = is_personal and not is_snapshot(events)
     clients = personal_adapters(adapter, events, connect_blobs(environment, warn_once)) if are_stored else {}

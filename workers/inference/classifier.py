@@ -23,6 +23,7 @@ from quorate.workers.data._statistics import UnitParts, image_features
 from quorate.workers.data.features import Features
 from quorate.workers.data.lazy_images import LazyImages, in_batches
 from quorate.workers.device import CPU, within_memory
+from quorate.workers.inference._answer import Answer
 from quorate.workers.inference.adapter_file import Adapter
 from quorate.workers.method import Method
 from quorate.workers.models._inner_blocks import inner_blocks
@@ -118,8 +119,19 @@ class Classifier:
 
     def classify(self, paths: Sequence[Path]) -> Iterator[torch.Tensor | Unreadable]:
         """For each image file, in order, its probabilities float32 (K,), or why it cannot be read."""
+        for answer in self._answers(paths):
+            yield answer if isinstance(answer, Unreadable) else answer.probabilities
+
+    def _answers(self, paths: Sequence[Path]) -> Iterator[Answer | Unreadable]:
+        """As `classify`, with the flags."""
         for start in range(0, len(paths), TOGETHER):
             yield from self._classify(paths[start : start + TOGETHER])
+
+    def _answers_to(self, inputs: torch.Tensor) -> list[Answer]:
+        """inputs: those of the module, raw features or preprocessed images."""
+        with one_thread(), torch.no_grad():
+            module = self.module.to(self.device)
+            return [Answer(row) for x in in_batches(inputs) for row in within_memory(module, x.to(self.device)).cpu()]
 
     @property
     def device(self) -> torch.device:
@@ -145,7 +157,7 @@ class Classifier:
             raise ConfigError(f"torch.export cannot export method {self.facts.method.name}: {reason}") from e
         return archive.getvalue()
 
-    def _classify(self, paths: Sequence[Path]) -> Iterator[torch.Tensor | Unreadable]:
+    def _classify(self, paths: Sequence[Path]) -> Iterator[Answer | Unreadable]:
         # An unreadable file is found by halving, so that the others are still encoded together.
         try:
             inputs = self._inputs(paths)
@@ -157,10 +169,7 @@ class Classifier:
             yield from self._classify(paths[:half])
             yield from self._classify(paths[half:])
             return
-        with one_thread(), torch.no_grad():
-            module = self.module.to(self.device)
-            probabilities = [row for x in in_batches(inputs) for row in within_memory(module, x.to(self.device)).cpu()]
-        yield from probabilities
+        yield from self._answers_to(inputs)
 
     def _inputs(self, paths: Sequence[Path]) -> torch.Tensor:
         """The module's input for these files. Raises DataError."""
