@@ -31,6 +31,7 @@ COMMANDS = {
     "cancel": "Ask a run to stop. Its last version stays.",
     "predict": "Classify images with the result of a run.",
     "export": "Write the result of a run for open_clip, with a model card.",
+    "serve": "Serve a model over HTTP, with a page to try it on.",
     "data": "Plot the data of an experiment, or draw example images.",
     "cache": "Show or prune the cached features and drawn images.",
     "join": "Join a federation with an invitation, and work for it.",
