@@ -1,7 +1,7 @@
 """The public names of earlier releases.
 
 names.txt has a module and its names on each line: all of the commits 4771cda, ba79307, 23babba (0.5.0), cd28676
-(0.6.0) and 771f64a, and those of 2845863 that have an equivalent.
+(0.6.0) and 771f64a, the public ones of 348cb2d (0.8.0), and those of 2845863 that have an equivalent.
 """
 
 import importlib
@@ -19,8 +19,8 @@ pytestmark = pytest.mark.filterwarnings("ignore:.* is now quorate:DeprecationWar
 
 def test_no_name_is_missing() -> None:
     lines = map(str.split, Path(__file__).with_name("names.txt").read_text().splitlines())
-    released = [(module, name) for module, *names in lines for name in names]
-    assert [(module, name) for module, name in released if not hasattr(importlib.import_module(module), name)] == []
+    released = [(importlib.import_module(module), names) for module, *names in lines]
+    assert [(module.__name__, name) for module, names in released for name in names if not hasattr(module, name)] == []
 
 
 def test_a_star_imports_present_and_renamed_names() -> None:
