@@ -5,6 +5,8 @@ from html import escape
 from typing import Any
 
 from quorate.orchestrator.formatting import percent, plain
+from quorate.orchestrator.reports import _sections
+from quorate.schemas.report import Report
 
 MOST = 40
 """Rows that are shown."""
@@ -21,11 +23,27 @@ def paragraph(text: str) -> str:
 def table(rows: Sequence[Mapping[str, Any]], columns: Iterable[str]) -> str:
     """Some columns of the rows. Shares are shown in %."""
     names = list(columns)
-    head = "".join(f"<th>{escape(name.replace('_', '-'))}</th>" for name in names)
-    lines = ["".join(f"<td>{escape(plain(_cell(name, row.get(name))))}</td>" for name in names) for row in rows[:MOST]]
+    cells = ([_cell(name, row.get(name)) for name in names] for row in rows[:MOST])
     more = paragraph(f"and {len(rows) - MOST} more") if len(rows) > MOST else ""
+    return _of_cells((name.replace("_", "-") for name in names), cells) + more
+
+
+def _verdict(report: Report) -> str:
+    """The warnings of a run, and the sections of its report without their long tables."""
+    parts = [paragraph(line) for line in _sections.warnings(report, MOST)]
+    for section in _sections.sections(report):
+        if rows := section.table:
+            parts += [paragraph(rows.title)] if rows.title else []
+            parts.append(_of_cells(rows.head, rows.all))
+        parts += map(paragraph, section.sentences)
+    return "".join(parts)
+
+
+def _of_cells(head: Iterable[str], rows: Iterable[Iterable[str]]) -> str:
+    names = "".join(f"<th>{escape(name)}</th>" for name in head)
+    lines = ("".join(f"<td>{escape(plain(cell))}</td>" for cell in row) for row in rows)
     body = "".join(f"<tr>{line}</tr>" for line in lines)
-    return f"<table><thead><tr>{head}</tr></thead><tbody>{body}</tbody></table>{more}"
+    return f"<table><thead><tr>{names}</tr></thead><tbody>{body}</tbody></table>"
 
 
 def _cell(name: str, value: Any) -> str:

@@ -5,8 +5,8 @@ from dataclasses import dataclass
 from typing import Self
 
 from quorate.orchestrator.formatting import percent
+from quorate.orchestrator.reports._sentences import points
 from quorate.orchestrator.reports._topics import Topic, first_key, topics
-from quorate.orchestrator.reports.verdict import points
 from quorate.schemas._paired import Difference
 from quorate.schemas.benefit import Gain, Question
 from quorate.schemas.report import Report
@@ -24,13 +24,14 @@ MEANING = (
 class Rows:
     """A table whose first column has names and whose others have numbers. Its text is not escaped.
 
-    total: a last row that sums the others up, if there is one.
+    total: a last row that sums the others up, if there is one. by: what a row stands for.
     """
 
     title: str
     head: Row
     rows: Sequence[Row]
     total: Row = ()
+    by: str = "owner"
 
     @property
     def all(self) -> list[Row]:
@@ -96,7 +97,7 @@ def change(report: Report, most: int) -> Iterator[Rows]:
         yield Rows("accuracy in %", ("owner", *versions), _rows(found.owners, most), ("all", *_cells(found.mean)))
     if found and found.classes:
         untested = [(name, *_cells(None)) for name in found.untested[:most]]
-        yield Rows("recall in %", ("class", *versions), [*_rows(found.classes, most), *untested])
+        yield Rows("recall in %", ("class", *versions), [*_rows(found.classes, most), *untested], by="class")
 
 
 def first_rows(rows: Sequence[Row], most: int) -> list[Row]:

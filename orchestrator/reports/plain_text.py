@@ -10,7 +10,7 @@ from rich.console import Console
 from rich.table import Table
 
 from quorate.orchestrator.formatting import ago, counted, listed, percent, plain, print_lines, share, size, table
-from quorate.orchestrator.reports import _tables
+from quorate.orchestrator.reports import _sections, _tables
 from quorate.orchestrator.reports.verdict import verdicts
 from quorate.schemas.class_scores import Scores, ranking_scores, weakest_first
 from quorate.schemas.messages import ALL
@@ -84,16 +84,15 @@ def print_summary(report: Report, folder: Path, console: Console) -> None:
     if report.benefit or report.accuracy.mean is not None:
         console.print()
         owners = _tables.owners(report, MOST_OWNERS) or _accuracy_rows(report.accuracy)
-        _print_tables([owners, _tables.questions(report) if report.benefit else None], console)
+        _print_tables([owners, *(section.table for section in _sections.sections(report))], console)
     for line in (*_meaning(report), *_budget(report), _ending(report, f"; {folder}/ holds the result")):
         print_lines(console, line, wrap=True)
 
 
 def print_report(report: Report, console: Console) -> None:
     """Print the tables of clients and the figures of the whole run."""
-    if report.benefit:
-        _print_tables([*_tables.details(report, MOST_OWNERS), _tables.questions(report)], console)
-    _print_tables(_tables.change(report, MOST_OWNERS), console)
+    for section in _sections.sections(report, _sections.Room(MOST_OWNERS)):
+        _print_tables([*section.details, section.table], console)
     if report.accuracy.final:
         console.print(_client_table(report))
     for line in _figures(report):
@@ -165,9 +164,7 @@ def notes(report: Report) -> Iterator[str]:
     if report.queries:
         yield f"queries of the black box: {report.queries:,}"
     yield from _budget(report)
-    yield from (f"warning: {warning}" for warning in report.warnings[:MOST_WARNINGS])
-    if len(report.warnings) > MOST_WARNINGS:
-        yield f"report.json has all {len(report.warnings)} warnings"
+    yield from _sections.warnings(report, MOST_WARNINGS)
 
 
 def _class_lines(report: Report) -> str:

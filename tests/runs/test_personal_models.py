@@ -90,7 +90,7 @@ def test_a_personal_model_is_exported_and_a_damaged_one_is_refused(rows, monkeyp
     assert command("predict", f"export-{result.name}", file) == expected
     card = Path(f"export-{result.name}/README.md").read_text()
     assert f"personal model has an accuracy of {100 * result.clients[0]['personal']:.1f} %" in card
-    assert "Alone or together" in result.report().read_text() and "the same with personal models" in card
+    assert "Did joining help?" in result.report().read_text() and "the same with personal models" in card
     for model in result.folder.glob("personal/*"):
         model.write_bytes(model.read_bytes()[:-1])
     with pytest.raises(ConfigError, match="missing or damaged"):

@@ -15,7 +15,7 @@ from quorate.infra.runtime import Runtime
 from quorate.infra.state import FileState
 from quorate.infra.stream import FileStream
 from quorate.orchestrator.experiment.loader import plan
-from quorate.orchestrator.export import model_card
+from quorate.orchestrator.export import _card_privacy
 from quorate.orchestrator.privacy.budget import Budget
 from quorate.orchestrator.privacy.key_holder import KeyHolder
 from quorate.orchestrator.run import execute
@@ -253,7 +253,7 @@ def test_a_simulation_reports_its_scores_and_the_card_states_the_guarantee(tmp_p
     rounds = ROUNDS | {"in_flight": 4, "quorum": 4}
     report = run(small(images, method=METHOD, privacy=PRIVACY, rounds=rounds), tmp_path).report
     assert report.accuracy.mean is not None
-    said = model_card._guarantee(report.privacy)
-    assert "3.79" in model_card._epsilon(report.privacy, (3 / 2) ** 0.5)  # two of three shares stay secret
+    said = _card_privacy._guarantee(report.privacy)
+    assert "3.79" in _card_privacy._epsilon(report.privacy, (3 / 2) ** 0.5)  # two of three shares stay secret
     # Another image moves a sum by 2, which halves the noise multiplier 1.39 of the whole run.
     assert "for each image: epsilon 3 of 3 at delta 1e-05" in said and "epsilon is at most 6.71" in said

@@ -13,7 +13,7 @@ from jinja2 import Environment, PackageLoader, StrictUndefined, Template
 from markupsafe import Markup
 
 from quorate.orchestrator import formatting
-from quorate.orchestrator.reports import _tables, verdict
+from quorate.orchestrator.reports import _sections, verdict
 from quorate.orchestrator.reports.confidence_intervals import _grouped_wilson
 from quorate.orchestrator.reports.html.charts import charts
 from quorate.orchestrator.reports.html.confusion import matrix, taken_for
@@ -24,7 +24,6 @@ from quorate.schemas.class_scores import ranking_scores, weakest_first
 from quorate.schemas.events import StartedEvent
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.objective import ACCURACY
-from quorate.schemas.report import Report
 
 ROWS = 200
 """The most clients or versions in a table."""
@@ -32,6 +31,7 @@ CLASSES = 15
 """Classes in the table that is open."""
 HELD_OUT = 4
 """Held-out domains at the top of the page."""
+_WARNINGS = 20
 NOTE_LENGTH = 120
 """The most characters of a note. Longer lists of names become a count."""
 
@@ -49,7 +49,7 @@ def template(name: str) -> Template:
 
 def render(data: PageData, pictures: Sequence[Picture] = ()) -> str:
     """The page. The same data give the same text."""
-    classes = weakest_first(data.classes)
+    classes, report = weakest_first(data.classes), data.timeline.report
     rounds, experiment = data.timeline.rounds[-ROWS:], data.started.get("experiment", {})
     return template(
         "run.html"
@@ -64,25 +64,14 @@ def render(data: PageData, pictures: Sequence[Picture] = ()) -> str:
         clients=sorted(data.clients, key=lambda c: (-abs((c.weight or 0) - (c.data or 0)), c.name))[:ROWS],
         rounds=[(r, round_notes(r.model_copy(update={"counted": ()}), NOTE_LENGTH)) for r in rounds],
         scores=_scores(data),
-        verdict=_verdict(data.timeline.report) if data.timeline.report else None,
+        sections=_sections.sections(report, _sections.Room(ROWS, is_wide=True)) if report else [],
+        warnings=list(_sections.warnings(report, _WARNINGS)) if report else [],
         meaning=ACCURACY.get(experiment.get("objective"), ""),
         matrix=matrix(data.classes, data.confusion) if data.confusion else None,
         taken_for=taken_for(data.classes, data.confusion),
         classes=[(c, _grouped_wilson(c.recall or 0.0, c.images, c.grouped_pairs)) for c in classes],
         first_classes=CLASSES,
     )
-
-
-def _verdict(report: Report) -> dict[str, Any]:
-    return {
-        "failures": list(verdict._failures(report)),
-        "joining": list(verdict._joining(report)),
-        "questions": _tables.questions(report),
-        "meaning": _tables.MEANING,
-        "owners": list(_tables.details(report, ROWS, with_commonest=True)),
-        "change": list(verdict._change(report)),
-        "changes": list(_tables.change(report, ROWS)),
-    }
 
 
 def _scores(data: PageData) -> Iterator[tuple[str, float | None, float | None]]:

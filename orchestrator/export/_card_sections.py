@@ -1,0 +1,40 @@
+"""The sections of a run's report, as a model card shows them."""
+
+from collections.abc import Iterator, Sequence
+
+from quorate.orchestrator.export._markdown import code, table, text
+from quorate.orchestrator.reports import _sections, summary
+from quorate.orchestrator.reports._tables import Rows
+from quorate.schemas.evaluations import Evaluations
+from quorate.schemas.events import ContinuedEvent, first
+from quorate.schemas.report import Report
+from quorate.schemas.run_records import Event
+
+ROOM = _sections.Room(rows=50, is_wide=True)
+
+
+def sections(report: Report, evaluations: Evaluations, version: int) -> Iterator[str]:
+    """The paragraphs for the exported version, which need not be that of the report."""
+    for section in _sections.sections(report.model_copy(update=summary.scores_at(evaluations, version)), ROOM):
+        yield f"## {section.title}"
+        if section.sentences:
+            yield "\n".join(f"- {text(sentence)}" for sentence in section.sentences)
+        if section.table:
+            yield from _table(section.table)
+        if section.note:
+            yield section.note
+        for rows in section.details:
+            yield from _table(rows)
+
+
+def origin(events: Sequence[Event], evaluations: Evaluations) -> Iterator[str]:
+    """A paragraph on the run that this one started from, if there is one."""
+    if (earlier := first(events, ContinuedEvent).run) or evaluations.experiment.get("start_from"):
+        run = f"run {code(earlier)}" if earlier else "an earlier run"
+        yield f"This run started from {run}. So this model has also learned from the images of that run."
+
+
+def _table(rows: Rows) -> Iterator[str]:
+    if rows.title:
+        yield f"{text(rows.title[0].upper() + rows.title[1:])}:"
+    yield table(rows.head, ([text(cell.strip()) for cell in row] for row in rows.all))

@@ -1,0 +1,72 @@
+"""What a report says about the model, section by section.
+
+The terminal, the page, notebooks and the model card all show these sections. To add a sentence or a table to all of
+them, write a function that returns a `Section`, and name it in `sections`.
+"""
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+
+from quorate.orchestrator.reports import _sentences, _tables
+from quorate.orchestrator.reports._tables import Rows
+from quorate.schemas.report import Report
+
+
+@dataclass(frozen=True)
+class Section:
+    """One subject of a report. Its text is not escaped, and a section without sentences and tables is left out.
+
+    key: its anchor in the page. sentences: in lower case and without a full stop; a run ends with them.
+    table: a short one, which is shown everywhere. details: longer ones, for `quorate report`, the page and the card.
+    note: whole sentences that explain the figures, for the page and the card.
+    """
+
+    key: str
+    title: str
+    sentences: Sequence[str] = ()
+    table: Rows | None = None
+    details: Sequence[Rows] = ()
+    note: str = ""
+
+
+@dataclass(frozen=True)
+class Room:
+    """How much fits. rows: the most owners or classes in a table. is_wide: whether there is room beyond 80 columns."""
+
+    rows: int = 20
+    is_wide: bool = False
+
+
+TERMINAL = Room()
+
+
+def sections(report: Report, room: Room = TERMINAL) -> list[Section]:
+    """The sections that have something to say, in the order in which they are shown."""
+    made = (make(report, room) for make in (_failures, _joining, _earlier))
+    return [section for section in made if section.sentences or section.table or section.details]
+
+
+def warnings(report: Report, most: int) -> Iterator[str]:
+    """What the run has warned of while it ran. These may name local files, so the model card leaves them out."""
+    yield from (f"warning: {warning}" for warning in report.warnings[:most])
+    if len(report.warnings) > most:
+        yield f"report.json has all {len(report.warnings)} warnings"
+
+
+def _failures(report: Report, room: Room) -> Section:
+    return Section("failures", "Where the model fails", list(_sentences.failures(report)))
+
+
+def _joining(report: Report, room: Room) -> Section:
+    key, title, sentences = "joining", "Did joining help?", list(_sentences.joining(report))
+    if report.benefit is None:
+        return Section(key, title, sentences)
+    personal = "" if report.benefit.mean.personal is None else " Personal is the joint model, adapted by the owner."
+    owners = list(_tables.details(report, room.rows, with_commonest=room.is_wide))
+    return Section(key, title, sentences, _tables.questions(report), owners, _tables.MEANING + personal)
+
+
+def _earlier(report: Report, room: Room) -> Section:
+    sentences, details = list(_sentences.against_earlier(report)), list(_tables.change(report, room.rows))
+    note = "Version 0 is the model that this run started from. Both were scored on the same test images."
+    return Section("earlier", "The earlier model", sentences, details=details, note=note if details else "")

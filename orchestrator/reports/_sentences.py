@@ -1,0 +1,157 @@
+"""Says in plain sentences where joining has helped or hurt, where the model fails, and what a run has changed."""
+
+from collections.abc import Iterator, Mapping
+
+from quorate.orchestrator.formatting import counted, listed, percent
+from quorate.orchestrator.reports._topics import Topic, topics
+from quorate.schemas._paired import Difference
+from quorate.schemas.benefit import Change, Gain, Question
+from quorate.schemas.report import Report
+
+MOST_NAMED = 4
+
+_LEVEL = 0.02
+"""Two models are level if the whole interval of their difference is this near to zero."""
+_FAR = 0.2
+"""A loss that is worth a look at the labels, or at a class."""
+
+
+def points(gain: Gain | Difference) -> str:
+    """A gain with its interval in percentage points, e.g. `+2.1 ± 1.5`."""
+    change = f"{100 * gain.gain:+z.1f}"
+    if gain.margin is None:
+        return change
+    return f"{change} ± >100" if gain.margin > 1 else f"{change} ± {100 * gain.margin:.1f}"
+
+
+def failures(report: Report) -> Iterator[str]:
+    """Where the model is of no use."""
+    yield from _commonest_class(report)
+    benefit = report.benefit
+    model = "the joint model" if benefit and benefit.mean.personal is not None else "the model"
+    if missed := [c.name for c in report.classes if c.images and not c.recall]:
+        yield f"{model} never finds {counted(len(missed), 'class')}: {listed(missed, MOST_NAMED)}"
+    if benefit and (missed := list(benefit.never_found)):
+        yield f"personal models never find {counted(len(missed), 'class')}: {listed(missed, MOST_NAMED)}"
+
+
+def joining(report: Report) -> Iterator[str]:
+    """A sentence for each question, with the owners that clearly differ from it. Each one names its question."""
+    benefit, owners = report.benefit, len(report.accuracy.final)
+    if benefit is None:
+        yield from [f"none of the three questions was asked: {report.not_compared}"] if report.not_compared else []
+        return
+    if benefit.own_images is None or len(benefit.counting_images) == len(benefit.clients):
+        yield "these intervals are of an earlier release, and count images, not patients"
+    elif benefit.counting_images:
+        old = listed(benefit.counting_images, MOST_NAMED)
+        yield f"workers of an earlier release count images, not patients, at {old}"
+    subject = f"{benefit.baseline} (no federation)" if benefit.baseline else "joining"
+    for topic in topics(report):
+        yield _answer(topic.joint, subject, topic.words, owners)
+        if topic.key != "other_owners":
+            yield from _exceptions(topic.joint, subject, topic.words)
+        if not benefit.baseline:
+            yield from _advice(topic, benefit.own_images)
+        if topic.personal:
+            yield _answer(topic.personal, "personal models", topic.words, owners, whose="personal models: ")
+            yield from _exceptions(topic.personal, "personal models", topic.words)
+
+
+def _answer(question: Question, subject: str, words: str, owners: int, whose: str = "") -> str:
+    mean = question.mean
+    if mean is None:
+        return f"not asked {words}: {question.not_asked}"
+    if mean.margin is None:
+        said = "no interval for the joint model"
+    elif mean.sign:
+        said = f"{subject} {'helped' if mean.sign > 0 else 'hurt'}"
+    else:
+        said = whose + _undecided(mean)
+    return f"{said} {words} ({_scope(question, mean, owners)})"
+
+
+def _undecided(mean: Difference) -> str:
+    is_level = mean.margin is not None and abs(mean.gain) + mean.margin <= _LEVEL
+    return "next to no difference" if is_level else "too few images to tell"
+
+
+def _scope(question: Question, mean: Difference, owners: int) -> str:
+    """The gain, and what it covers if that is a sample."""
+    parts, asked = [points(mean)], len(question.owners)
+    parts += [f"{asked:,} of {owners:,} owners"] if asked < owners else []
+    parts += [f"{question.models:,} of their models"] if 0 < question.models < asked - 1 else []
+    return ", ".join(parts)
+
+
+def _exceptions(question: Question, subject: str, words: str) -> Iterator[str]:
+    """The owners that clearly lose, and those that clearly gain unless the mean does."""
+    if question.mean is None or len(question.owners) < 2:
+        return
+    if losers := _with_sign(question.owners, -1):
+        yield f"{subject} hurt {words} at {listed(losers, MOST_NAMED)}"
+    if question.mean.sign < 1 and (winners := _with_sign(question.owners, 1)):
+        yield f"{subject} helped {words} at {listed(winners, MOST_NAMED)}"
+
+
+def _advice(topic: Topic, own_images: Question | None) -> Iterator[str]:
+    """What to try if the joint model is worse than the owners' own."""
+    mean = topic.joint.mean
+    if mean is None:
+        return
+    if topic.key == "own_images" and any(d.sign < 0 and d.gain <= -_FAR for d in (mean, *topic.joint.owners.values())):
+        yield "some owners do far better alone: their mixes of classes may differ, or their labels disagree"
+    if topic.key == "equal_classes" and mean.sign < 0 and own_images and own_images.mean and own_images.mean.sign >= 0:
+        yield "if rare classes matter, try method logistic with class_weight: balanced"
+
+
+def against_earlier(report: Report) -> Iterator[str]:
+    """With `start_from`: the result against the model that the run started from."""
+    change = report.change
+    if change is None:
+        return
+    if change.mean is None:
+        yield f"not compared with the earlier model: {change.not_asked}"
+        return
+    said = {1: "better", -1: "worse", 0: _undecided(change.mean)}[change.mean.sign]
+    accuracies = f"{percent(change.mean.before, unit='')} to {percent(change.mean.after)}"
+    yield f"against the earlier model: {said}, {accuracies} ({_scope(change, change.mean, len(report.accuracy.final))})"
+    if len(change.owners) > 1 and (losers := _with_sign(change.owners, -1)):
+        yield f"worse than the earlier model at {listed(losers, MOST_NAMED)}"
+    yield from _changed_classes(change)
+
+
+def _changed_classes(change: Change) -> Iterator[str]:
+    def with_recalls(names: list[str]) -> str:
+        recalls = ((name, change.classes[name]) for name in names)
+        return listed([f"{name} ({100 * d.before:.0f} to {100 * d.after:.0f} %)" for name, d in recalls])
+
+    if not change.classes:
+        yield "no class was compared with the earlier model: that needs scores per class"
+    if worse := _with_sign(change.classes, -1):
+        yield f"{counted(len(worse), 'class')} got worse: {with_recalls(worse)}"
+    if lower := [name for name in _with_sign(change.classes, 0) if change.classes[name].gain <= -_FAR]:
+        yield f"much lower, but with too few images to tell: {with_recalls(lower)}"
+    if change.untested:
+        classes = counted(len(change.untested), "class")
+        yield f"{classes} had no test image, and may be forgotten: {listed(change.untested)}"
+
+
+def _with_sign(differences: Mapping[str, Difference], sign: int) -> list[str]:
+    """The names with this sign, the largest differences first."""
+    return sorted((name for name, d in differences.items() if d.sign == sign), key=lambda n: -abs(differences[n].gain))
+
+
+def _commonest_class(report: Report) -> Iterator[str]:
+    """Over all test images, or else for single owners. Nothing can beat it where there is only one class."""
+    images, benefit = sum(c.images for c in report.classes), report.benefit
+    if images and report.confusion and not (benefit and benefit.balanced):
+        commonest = max(report.classes, key=lambda c: c.images)
+        right = sum(count for true, predicted, count in report.confusion if true == predicted)
+        if right <= commonest.images < images:
+            share = percent(commonest.images / images)
+            yield f"the joint model is no better than always naming the commonest class, {commonest.name} ({share})"
+            return
+    gains = benefit.clients if benefit else {}
+    if owners := [name for name, g in gains.items() if g.commonest is not None and g.federation <= g.commonest < 1]:
+        yield f"no better than always naming the owner's commonest class: {listed(owners, MOST_NAMED)}"
