@@ -94,7 +94,11 @@ def print_result(report: Report, folder: Path, *, as_json: bool, verbose: bool =
         formatting.print_lines(console, f"{folder}/ holds {', '.join(sorted(p.name for p in folder.iterdir()))}\n")
     else:
         plain_text.print_summary(report, folder, console)
-    plain_text._print_sentences(plain_text.closing_lines(report).splitlines(), console)
+    for line in plain_text.closing_lines(report).splitlines():
+        if line.startswith("next: "):  # a wrapped command could not be copied
+            formatting.print_lines(console, line.replace(", or quorate ", "\n  or: quorate "))
+        else:
+            plain_text._print_sentences([line], console)
     if report.status == "finished" and _has_model_for_visitors(folder):
         formatting.print_lines(console, "for the images of a site that took no part, predict with --group visitors")
 
