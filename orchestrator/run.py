@@ -98,7 +98,7 @@ def _run(plan: Plan, runtime: Runtime, lease: Lease, broadcast: Broadcast, *, re
     commits = Commits(lease.run, runtime.blobs)
     plan = replace(plan, experiment=continued(plan.experiment, runtime, lease.run))
     store_experiment(plan.experiment, runtime, lease.run)
-    if reopen and (final := commits.final()) and more_versions.is_resumable(final.status, final.reason):
+    if reopen and (final := commits.final()) and more_versions.is_resumable(final.status, final.reason, final.code):
         more_versions.reopen(commits, plan.experiment)
     if commits.final() is None:
         require_write_once(runtime, lease.run)
@@ -231,7 +231,7 @@ def _run_to_end(
 ) -> None:
     """Start the run or go on with it until it ends, and record how it has ended."""
     start = Startup(plan, runtime, commits, lease, watch)
-    journal, reason, loop = start.journal, "", None
+    journal, reason, code, loop = start.journal, "", "", None
     status: Literal["finished", "failed", "cancelled"] = "finished"
     try:
         last = commits.last()
@@ -244,17 +244,19 @@ def _run_to_end(
             journal.record("extended", commit.at, commit.version, **_grown(plan.experiment))
         loop.run_to_end()
         reason = loop.state.stopped
-    except (Cancelled, RunFailed) as e:
-        status, reason = "cancelled" if isinstance(e, Cancelled) else "failed", str(e)
-        if plan.experiment.sites and more_versions.is_resumable(status, reason):
+    except RunFailed as e:
+        status, reason, code = "cancelled" if isinstance(e, Cancelled) else "failed", str(e), e.code
+        if plan.experiment.sites and more_versions.is_resumable(status, reason, code):
             reason += "; the run can be resumed"
     at, last = runtime.bus.clock.now(), commits.last()
     number = last.version if last else 0
     best = loop.state.judged().best if loop else None
     chosen = {"best": {"version": best.version, "validation": best.accuracy(best.sites)}} if best else {}
-    journal.record("finished", at, number, status=status, reason=reason, **chosen, **_kept_at_sites(last))
+    coded = {"code": code} if code else {}
+    journal.record("finished", at, number, status=status, reason=reason, **coded, **chosen, **_kept_at_sites(last))
     stored = commits.put_journal(number, journal.events)
-    commits.finish(Final(run=commits.run, status=status, reason=reason, version=number, journal=stored, best=best))
+    final = Final(run=commits.run, status=status, reason=reason, code=code, version=number, journal=stored, best=best)
+    commits.finish(final)
 
 
 def _grown(experiment: Experiment) -> dict[str, object]:

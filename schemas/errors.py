@@ -121,16 +121,27 @@ class LeaseLost(QuorateError):
 
 
 class RunFailed(QuorateError):
-    """The run ended before its last version."""
+    """The run ended before its last version.
+
+    code: the kind of failure, which is stored with the run. Messages may be reworded, but codes stay.
+    """
+
+    code = "cannot_proceed"
 
 
 class QuorumError(RunFailed):
     """Too few updates arrived, even after `retries` retries."""
 
+    code = "too_few_updates"
+
 
 class Cancelled(RunFailed):
     """An operator cancelled the run."""
 
+    code = "cancelled"
+
 
 class AggregationError(RunFailed):
     """The updates of a round could not be merged."""
+
+    code = "merge_failed"

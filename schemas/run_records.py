@@ -236,12 +236,17 @@ def home(client: str, assignment: Mapping[str, str], groups: Collection[str]) ->
 
 
 class Final(Frozen):
-    """The end of a run: `final.json`, written once. best: the best version by validation, if it is known."""
+    """The end of a run: `final.json`, written once.
+
+    code: that of the `RunFailed` that ended it; releases up to 0.8 stored none. best: the best version by validation,
+    if it is known.
+    """
 
     wire: Wire = WIRE
     run: Name
     status: Literal["finished", "failed", "cancelled"]
     reason: str = ""
+    code: str = Field(default="", exclude_if=operator.not_)
     version: NonNegativeInt
     journal: BlobRef
     best: Candidate | None = Field(default=None, exclude_if=lambda best: best is None)

@@ -78,7 +78,7 @@ def ending(runtime: Runtime, name: str) -> tuple[str, str] | None:
 def can_reopen(runtime: Runtime, name: str, experiment: Experiment) -> bool:
     """Whether the run has failed for lack of sites, and can go on with this experiment. Raises ConfigError."""
     final = Commits(name, runtime.blobs).final() if experiment.sites else None
-    if final is None or not is_resumable(final.status, final.reason):
+    if final is None or not is_resumable(final.status, final.reason, final.code):
         return False
     return runs.continues(runs.stored_experiment(runtime, name), experiment)
 

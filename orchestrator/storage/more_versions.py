@@ -11,7 +11,7 @@ from quorate.orchestrator.storage import keys
 from quorate.orchestrator.storage.cleanup import awaited
 from quorate.orchestrator.storage.commits import Commits
 from quorate.schemas.base import canonical
-from quorate.schemas.errors import ConfigError
+from quorate.schemas.errors import ConfigError, QuorumError, RunFailed
 from quorate.schemas.experiment import Experiment, Setting
 from quorate.schemas.run_records import Commit
 
@@ -19,7 +19,10 @@ COUNTS = ("in_flight", "quorum", "floor")
 """The keys of `rounds` that may grow with the sites."""
 
 LACK_OF_SITES = re.compile(r"version \d+ of run \S+ got |run \S+: ")
-"""How the reason begins, in all releases, if a run has failed below its floor, by a refusal, or before version 0."""
+"""How the reason begins if a run has failed below its floor, by a refusal, or before version 0.
+
+It is only for runs of releases up to 0.8, which stored no code.
+"""
 
 
 def is_extension(known: Experiment, asked: Experiment) -> bool:
@@ -27,8 +30,10 @@ def is_extension(known: Experiment, asked: Experiment) -> bool:
     return canonical(known) != canonical(asked) == canonical(_grown(known, asked))
 
 
-def is_resumable(status: str, reason: str) -> bool:
+def is_resumable(status: str, reason: str, code: str = "") -> bool:
     """Whether a run with sites that has ended like this can go on. One whose merge has failed cannot."""
+    if code:
+        return code in (RunFailed.code, QuorumError.code)
     return status == "failed" and LACK_OF_SITES.match(reason) is not None
 
 
@@ -38,7 +43,8 @@ def reopen(commits: Commits, experiment: Experiment) -> None:
     Raises ConfigError if the run has failed for good, or if an earlier release has deleted what the next version needs.
     """
     final, last = commits.final(), commits.last()
-    if final and final.status != "finished" and not (experiment.sites and is_resumable(final.status, final.reason)):
+    can_go_on = final and experiment.sites and is_resumable(final.status, final.reason, final.code)
+    if final and final.status != "finished" and not can_go_on:
         ended = "has failed" if final.status == "failed" else "was cancelled"
         raise ConfigError(f"run {commits.run} {ended}, so it gets no more versions")
     if final is not None and last is not None and not _is_complete(commits.blobs, last):
