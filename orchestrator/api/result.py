@@ -8,9 +8,9 @@ from typing import TYPE_CHECKING, Any
 
 from quorate.infra import settings
 from quorate.orchestrator.api.hints import python_hints
-from quorate.orchestrator.api.html import paragraph, table
+from quorate.orchestrator.api.html import _verdict, paragraph, table
 from quorate.orchestrator.formatting import percent
-from quorate.orchestrator.reports import _tables, summary
+from quorate.orchestrator.reports import summary
 from quorate.orchestrator.reports._topics import topics
 from quorate.orchestrator.reports.html.file import write_page
 from quorate.orchestrator.reports.run_catalog import saved_timeline
@@ -82,10 +82,8 @@ class Result:
         parts = [
             paragraph(head + " → ".join(map(percent, self.details.accuracy.change()))),
             table(self.clients, ("client", "images", "zero_shot", "accuracy", *compared)),
+            _verdict(self.details),
         ]
-        if self.details.benefit and (asked := _tables.questions(self.details)):
-            parts.append(table([dict(zip(asked.head, row, strict=True)) for row in asked.rows], asked.head))
-        parts += map(paragraph, self.verdicts)
         if held_out:
             parts += [paragraph("Nobody trains on:"), table(held_out, ("domain", "zero_shot", "accuracy"))]
         return "".join(parts)
