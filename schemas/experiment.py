@@ -163,6 +163,8 @@ class Evaluate(Frozen):
     for `alone` and `personal`. thresholds: choose on the validation images above which probability an image gets each
     label. alone: at the end, each owner compares the result with a model of its own images alone.
     personal: at the end, each owner adapts the joint model to its own images, and compares it as for `alone`.
+    all_images: train nothing, and let each site score the model of `start_from` on all images that it has not learned
+    from. `quorate evaluate --at SITE` sets it.
     """
 
     every: NonNegativeInt = 5
@@ -175,6 +177,7 @@ class Evaluate(Frozen):
     thresholds: bool = Field(default=False, exclude_if=operator.not_)
     alone: bool = Field(default=True, exclude_if=bool)
     personal: bool = Field(default=False, exclude_if=operator.not_)
+    all_images: bool = Field(default=False, exclude_if=operator.not_)
 
     @property
     def counts_validation(self) -> bool:
@@ -293,6 +296,15 @@ class Experiment(Frozen):
             raise ValueError("captions have no classes: leave out evaluate.score, thresholds and personal")
         if self.privacy and self.evaluate.thresholds:
             raise ValueError("the privacy budget does not cover evaluate.thresholds: leave it out")
+        return self
+
+    @model_validator(mode="after")
+    def _check_all_images(self) -> Self:
+        spec = self.evaluate
+        if spec.all_images and (self.rounds.versions or not (self.start_from and self.sites)):
+            raise ValueError("evaluate.all_images needs `sites`, `start_from` and rounds.versions: 0")
+        if spec.all_images and (spec.alone or spec.personal or spec.counts_validation):
+            raise ValueError("evaluate.all_images needs `alone: false`, and takes no personal, score or thresholds")
         return self
 
 
