@@ -39,6 +39,7 @@ FOLDERS: dict[str, tuple[str, ...]] = {
     "export": ("formatting", "privacy", "reports", "storage"),
     "run": ("experiment", "engine", "monitoring", "reports", "storage"),
     "api": ("experiment", "export", "formatting", "monitoring", "privacy", "reports", "run", "status_line", "storage"),
+    "_serving": ("formatting",),
     "service": ("api", "experiment", "formatting", "monitoring", "run", "storage"),
 }
 """What each part of the orchestrator may import of the others. `cli` may import all of them."""
@@ -51,6 +52,7 @@ HOMES = {
     **dict.fromkeys(("torch", "torchvision", "safetensors"), ("workers", "orchestrator")),
     "open_clip": ("workers.models",),
     "datasets": ("workers.datasets",),
+    **dict.fromkeys(("starlette", "uvicorn", "python_multipart"), ("orchestrator._serving",)),
 }
 """Libraries that only some packages may import."""
 
@@ -151,7 +153,9 @@ def too_long(module: str, source: str) -> list[str]:
 
 
 def synchronous(module: str, source: str) -> list[str]:
-    """`async def`: asynchronous is the protocol, not the code."""
+    """`async def`: asynchronous is the protocol, not the code. Only the web framework of `quorate serve` needs it."""
+    if _within(module, ("orchestrator._serving",)):
+        return []
     return [f"{module}.{n.name}" for n in _nodes(source) if isinstance(n, ast.AsyncFunctionDef)]
 
 

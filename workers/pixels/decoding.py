@@ -20,7 +20,7 @@ import os
 import re
 import struct
 import warnings
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from contextvars import ContextVar
 from pathlib import Path
@@ -117,16 +117,22 @@ def decode(data: bytes) -> Image.Image:
 
 def find_images(paths: Iterable[str | Path]) -> tuple[list[Path], list[Path]]:
     """These files, with folders replaced by all images in them, sorted; and the other files in those folders."""
-    images, others = list[Path](), list[Path]()
-    for path in map(Path, paths):
-        if not path.is_dir():
-            images.append(path)
-            continue
-        for folder, inner, names in os.walk(path, onerror=lambda e: others.append(Path(e.filename))):
-            inner[:] = sorted(name for name in inner if not SYSTEM_FILES.fullmatch(name))
-            for file in (Path(folder, name) for name in sorted(names) if not SYSTEM_FILES.fullmatch(name)):
-                (images if file.suffix.lower() in SUFFIXES or is_image(file) else others).append(file)
-    return images, others
+    others = list[Path]()
+    return [image for path in paths for image in _walk_images(Path(path), others.append)], others
+
+
+def _walk_images(path: Path, leave_out: Callable[[Path], object]) -> Iterator[Path]:
+    """The file itself, or the images in a folder, sorted, one by one. leave_out: is called with each other file."""
+    if not path.is_dir():
+        yield path
+        return
+    for folder, inner, names in os.walk(path, onerror=lambda e: leave_out(Path(e.filename))):
+        inner[:] = sorted(name for name in inner if not SYSTEM_FILES.fullmatch(name))
+        for file in (Path(folder, name) for name in sorted(names) if not SYSTEM_FILES.fullmatch(name)):
+            if file.suffix.lower() in SUFFIXES or is_image(file):
+                yield file
+            else:
+                leave_out(file)
 
 
 def is_image(path: Path) -> bool:
