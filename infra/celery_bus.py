@@ -14,7 +14,7 @@ from quorate.infra.bus import KEYS, LARGEST, LONGEST_S, celery_id, queue
 from quorate.infra.celery_app import TASK, App, make_app
 from quorate.infra.clock import Clock
 from quorate.infra.redis_state import PASSWORD, client, is_permanent, store_errors
-from quorate.infra.tls import HINT, certificate_error
+from quorate.infra.tls import _RENEW, HINT, _is_out_of_date, certificate_error
 from quorate.schemas.errors import BusError, ConfigError, SettingsError, StoreError
 from quorate.schemas.messages import Task, TaskReference
 
@@ -31,6 +31,8 @@ def check_broker(app: App) -> None:
         with app.connection_for_write() as connection:
             connection.ensure_connection(max_retries=1, timeout=3)
     except (OperationalError, OSError) as e:
+        if _is_out_of_date(e):
+            raise BusError(f"QUORATE_BUS: {certificate_error(e)}", hint=_RENEW) from None
         if why := certificate_error(e):
             raise SettingsError(f"QUORATE_BUS: {why}", hint=HINT) from None
         if is_permanent(e.__cause__):

@@ -18,7 +18,7 @@ from quorate.infra.proxy import proxy_error
 from quorate.infra.redis_connections import PROXIED
 from quorate.infra.server_readiness import Notify, ignore, wait_until_ready
 from quorate.infra.state import Answer
-from quorate.infra.tls import HINT, certificate_error
+from quorate.infra.tls import _RENEW, HINT, _is_out_of_date, certificate_error
 from quorate.schemas.errors import SettingsError, StoreError, StoreUnavailable
 
 # Atomically checks the owner, saves the value and extends the lease. A repetition after a lost answer gives the same
@@ -220,6 +220,8 @@ def _version(connection: redis.Redis) -> str:
     except errors.AuthenticationError:
         raise SettingsError("QUORATE_STATE: Redis refuses the password", hint=PASSWORD) from None
     except errors.ConnectionError as e:
+        if _is_out_of_date(e):
+            raise StoreUnavailable(f"QUORATE_STATE: {certificate_error(e)}", hint=_RENEW) from None
         if why := certificate_error(e):
             raise SettingsError(f"QUORATE_STATE: {why}", hint=HINT) from None
         raise

@@ -1,6 +1,6 @@
 """The CA that this process trusts for Redis and S3, and the certificate errors in the errors of any client library.
 
-A retry cannot solve such an error.
+A retry cannot solve such an error, unless the certificate is only out of date.
 """
 
 import ssl
@@ -9,6 +9,7 @@ from datetime import UTC, datetime
 _TIMES = (9, 10)
 """OpenSSL's codes for certificates that are not valid yet, and that have expired."""
 HINT = "SSL_CERT_FILE may name the file of its CA"
+_RENEW = "if the clock is right, the server's operator must renew the certificate"
 
 _ca: str | None = None
 
@@ -36,10 +37,20 @@ def ca_certificate(text: str) -> str:
 
 def certificate_error(error: BaseException | None) -> str:
     """Why a certificate was refused, if that caused the error; otherwise empty."""
+    if (refusal := _refusal(error)) is None:
+        return ""
+    clock = f" (by this machine's clock, {datetime.now(UTC):%Y-%m-%d %H:%M} UTC)" if _is_out_of_date(error) else ""
+    return f"the server's certificate is not trusted: {refusal.verify_message}{clock}"
+
+
+def _is_out_of_date(error: BaseException | None) -> bool:
+    """Whether the cause is a certificate that has expired or is not valid yet. A renewal or a set clock ends that."""
+    refusal = _refusal(error)
+    return refusal is not None and refusal.verify_code in _TIMES
+
+
+def _refusal(error: BaseException | None) -> ssl.SSLCertVerificationError | None:
     while error is not None and not isinstance(error, ssl.SSLCertVerificationError):
         inner = next((a for a in error.args if isinstance(a, BaseException)), None)  # as urllib3 nests them
         error = inner or error.__cause__ or error.__context__
-    if error is None:
-        return ""
-    clock = f" (by this machine's clock, {datetime.now(UTC):%Y-%m-%d %H:%M} UTC)" if error.verify_code in _TIMES else ""
-    return f"the server's certificate is not trusted: {error.verify_message}{clock}"
+    return error

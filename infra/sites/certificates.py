@@ -13,6 +13,7 @@ from cryptography.hazmat.primitives.asymmetric.types import PrivateKeyTypes
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from quorate.infra.files import read_whole, write_whole
+from quorate.infra.sites._expiry import RENEW, end_of, validity
 from quorate.schemas.errors import ConfigError
 
 VALID = timedelta(days=20 * 365)
@@ -73,6 +74,8 @@ def check_certificate(file: Path, host: str, ca: str) -> None:
     client = ssl.create_default_context(cadata=ca or None)
     client.verify_flags &= ~ssl.VERIFY_X509_STRICT
     if why := _refusal(client, server, host):
+        if (end := end_of(read_whole(file, 2 * MAX_BYTES))) < datetime.now(UTC):
+            raise ConfigError(f"the certificate {validity(end)}", hint=RENEW)
         hint = f"it must name {host}; append its chain to the file, with your own CA last"
         raise ConfigError(f"sites would not trust the certificate: {why}", hint=hint)
     client.verify_flags |= ssl.VERIFY_X509_STRICT  # the default from Python 3.13 on, whichever runs here

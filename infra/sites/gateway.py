@@ -17,6 +17,7 @@ from urllib.parse import urlsplit
 
 from quorate.infra.files import write_whole
 from quorate.infra.local.local_servers import installed
+from quorate.infra.sites._moves import move_to
 from quorate.infra.sites.address import HostPort, PublicAddress
 from quorate.infra.sites.certificates import check_certificate, own_certificate, private_certificate
 from quorate.schemas.errors import ConfigError, SettingsError
@@ -114,11 +115,15 @@ class Gateway:
             pem, ca = own_certificate(self.certificate, self.key)
         else:
             pem, ca = private_certificate(self.folder / "private-ca.pem", self.public.host)
-        write_whole(self.folder / "server.pem", pem)
-        check_certificate(self.folder / "server.pem", self.public.host, ca)
+        write_whole(candidate := self.folder / "candidate.pem", pem)
+        try:
+            check_certificate(candidate, self.public.host, ca)
+            candidate.replace(self.folder / "server.pem")  # only now, so that a bad certificate leaves the last one
+        finally:
+            candidate.unlink(missing_ok=True)
         write_whole(self.folder / "ca.pem", ca.encode())
         address = PublicAddress(address=str(self.public), ca=ca)
-        address.save(self.keys)
+        move_to(self.keys, address)
         return address
 
     def command(self, redis_url: str, s3_url: str) -> list[str]:

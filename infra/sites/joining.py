@@ -28,6 +28,7 @@ CREDENTIALS = Path(".quorate/credentials.yaml")
 JOIN = "@join"
 """The inbox for new keys. No run has an @ in its name."""
 PATIENCE_S = 60.0
+_WAIT = "a site that has joined connects again by itself"
 
 
 class KeyRefused(ConfigError):
@@ -50,8 +51,9 @@ def check_connection(credentials: Invitation) -> None:
     """Reach Redis and the S3 as a worker would. Raises StoreUnavailable, and ConfigError if waiting cannot help."""
     tls.trust(credentials.ca)
     if not _is_accepted(credentials):
+        why = f"it was used elsewhere or withdrawn, or {credentials.site} was removed"
         hint = f"tell the coordinator, who runs `quorate site invite {credentials.site}` and retires any stolen key"
-        raise KeyRefused(f"{credentials.address} refuses this key: it was used elsewhere or withdrawn", hint=hint)
+        raise KeyRefused(f"{credentials.address} refuses this key: {why}", hint=hint)
     try:
         status = presigned.pool(retries=0).request("GET", credentials.s3 + HEALTH).status
     except urllib3.exceptions.HTTPError:
@@ -100,6 +102,9 @@ def _is_accepted(credentials: Invitation) -> bool:
     except redis.AuthenticationError:
         return False
     except redis.RedisError as e:
+        if tls._is_out_of_date(e):
+            advice = "If that clock is right, the coordinator must renew it. This site needs no new invitation"
+            raise StoreUnavailable(f"{credentials.address}: {tls.certificate_error(e)}. {advice}", hint=_WAIT) from None
         if why := tls.certificate_error(e):
             hint = "ask for a new invitation; a proxy that inspects TLS must exempt this address"
             raise ConfigError(f"{credentials.address}: {why}", hint=hint) from None

@@ -10,12 +10,13 @@ from quorate.infra.local.local_servers import ACCESS_KEY
 from quorate.infra.settings import read
 from quorate.infra.sites.address import HostPort
 from quorate.infra.sites.gateway import Gateway
+from quorate.orchestrator.cli._gateway_state import certificate_state, print_warnings
 from quorate.orchestrator.cli.keys import key_folder
 from quorate.orchestrator.cli.options import F, together
 from quorate.schemas.errors import ConfigError, SettingsError
 
 PEM = click.Path(dir_okay=False, path_type=Path)
-_KNOWN_KEY = f"warning: anybody can guess the access key {ACCESS_KEY}; use a random one (in containers: `make env`)"
+_KNOWN_KEY = f"warning: anybody can guess the access key {ACCESS_KEY}; use a random one (in .env: S3_ACCESS_KEY)"
 
 
 gateway_options: Callable[[F], F] = together(
@@ -51,8 +52,8 @@ def gateway(public: str | None, listen: str | None, certificate: Path | None, ke
     made = make_gateway(folder.path, public, listen, certificate, key)
     command = made.command(settings.state, settings.blobs)
     click.echo(f"sites connect to {made.prepare().address}; `quorate site invite NAME` invites one")
-    if settings.s3_access_key == ACCESS_KEY:
-        click.echo(_KNOWN_KEY, err=True)
+    click.echo(f"the certificate {certificate_state(folder.path)}")
+    print_warnings(folder.path, _KNOWN_KEY if settings.s3_access_key == ACCESS_KEY else "")
     os.execv(command[0], command)
 
 

@@ -12,6 +12,7 @@ from quorate.infra.settings import redis_url
 from quorate.infra.sites.address import database, public_address
 from quorate.infra.sites.invitation import join_command
 from quorate.infra.sites.status import SiteStatus, site_statuses
+from quorate.orchestrator.cli._gateway_state import certificate_state, print_warnings
 from quorate.orchestrator.cli.keys import folder_and_users, key_folder, operator_settings
 from quorate.orchestrator.cli.options import JSON, SiteName
 from quorate.orchestrator.formatting import ago, stdout, table
@@ -77,8 +78,12 @@ def remove(name: str) -> None:
 @site.command("list")
 @JSON
 def list_sites(as_json: bool = False) -> None:
-    """List the sites: whether they are online, their version and device, and the tasks that wait for them."""
-    statuses = site_statuses(operator_settings(), key_folder().sites())
+    """List the sites: whether they are online, their version and device, and the tasks that wait for them.
+
+    It also says when the gateway's certificate ends, and which sites need a new invitation.
+    """
+    folder = key_folder()
+    statuses = site_statuses(operator_settings(), folder.sites())
     if as_json:
         click.echo(json.dumps([asdict(status) for status in statuses], indent=2))
     elif statuses:
@@ -86,6 +91,9 @@ def list_sites(as_json: bool = False) -> None:
         stdout().print(table(head, map(_row, statuses), left=5))
     else:
         click.echo("no sites: `quorate site invite NAME` or `quorate site add NAME` adds one")
+    if not as_json and (state := certificate_state(folder.path)):
+        click.echo(f"\nthe certificate {state}")
+    print_warnings(folder.path)
 
 
 def _row(status: SiteStatus) -> list[str]:

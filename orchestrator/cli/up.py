@@ -15,6 +15,7 @@ from collections.abc import Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, field
+from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
 from typing import IO
@@ -37,6 +38,7 @@ from quorate.infra.local.local_servers import S3, Redis, listens, refuse_windows
 from quorate.infra.settings import read
 from quorate.infra.site_access import FILE as ACCESS
 from quorate.infra.site_access import UP_FOLDER, SiteAccess, is_public, write_environment
+from quorate.orchestrator.cli._gateway_state import certificate_state, print_warnings
 from quorate.orchestrator.cli.gateway import gateway_options
 from quorate.orchestrator.cli.options import SiteName
 from quorate.orchestrator.cli.up_sites import Federation, key_holder_option
@@ -135,6 +137,7 @@ def up(
             flower, env = _start_all(stack, federation, workers, stopped)
         if not stopped.is_set():
             _welcome(out, stack, env, flower)
+            print_warnings(FOLDER, federation.warning if federation else "")
             print_lines(out, "\n".join(_next_steps(federation, sites)))
         if not _watch(stack, stopped, out, flower):
             sys.exit(1)
@@ -285,6 +288,7 @@ def _welcome(out: Console, stack: Stack, env: dict[str, str], flower: Flower) ->
     table.add_row("Celery Flower", f"{flower.url}   user {USER}, password {password}")
     if public:
         table.add_row("sites connect to", escape(public.removeprefix("https://")) + " (TLS)")
+        table.add_row("certificate", certificate_state(stack.folder))
     else:
         table.add_row("S3", env["QUORATE_BLOBS"])
         table.add_row("Valkey", env["QUORATE_BUS"])
@@ -304,8 +308,11 @@ def _next_steps(federation: Federation | None, sites: tuple[str, ...]) -> list[s
 def _watch(stack: Stack, stopped: threading.Event, out: Console, flower: Flower) -> bool:
     """Print which children end; False as soon as the others cannot work without them, True after a signal."""
     printed: set[str] = set()
-    keyring, shown_ns = stack.folder / KEYRING, 0
+    keyring, shown_ns, warned_on = stack.folder / KEYRING, 0, datetime.now(UTC).date()
     while not stopped.wait(0.5):
+        if warned_on != (today := datetime.now(UTC).date()):  # a coordinator runs for months
+            warned_on = today
+            print_warnings(stack.folder)
         if keyring.exists() and (changed_ns := keyring.stat().st_mtime_ns) != shown_ns:
             shown_ns = changed_ns
             flower.refresh()  # it lists only the queues of its last inspection

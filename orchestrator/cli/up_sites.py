@@ -1,5 +1,6 @@
 """The part of `quorate up` that lets sites join: keys, the gateway, invitations, and what to tell the operator."""
 
+import os
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -18,11 +19,12 @@ from quorate.schemas.errors import ConfigError
 
 @dataclass(frozen=True)
 class Federation:
-    """A stack with keys. gateway: None if sites come through SSH."""
+    """A stack with keys. gateway: None if sites come through SSH. warning: about the certificate's files."""
 
     keys: KeyFolder
     access: SiteAccess
     gateway: Gateway | None
+    warning: str = ""
 
     @classmethod
     def prepare(cls, folder: Path, sites: Sequence[str], options: dict[str, str]) -> "Federation":
@@ -30,15 +32,15 @@ class Federation:
 
         options: fields of SiteAccess. They are remembered once they have passed their checks.
         """
-        access, keys, gateway = replace(site_access(folder), **options), KeyFolder(folder), None  # type: ignore[arg-type]
+        earlier, keys = site_access(folder), KeyFolder(folder)
+        access, gateway, warning = replace(earlier, **options), None, ""  # type: ignore[arg-type]
         if access.public:
-            certificate, key = (Path(path) if path else None for path in (access.certificate, access.key))
-            gateway = make_gateway(folder, access.public, access.listen, certificate, key)
+            gateway, warning = _gateway(folder, access, earlier)
             gateway.prepare()
         elif needless := sorted(options.keys() & {"listen", "certificate", "key"}):
             raise ConfigError(f"--{needless[0]} needs --public HOST[:PORT]")
         keys.init()
-        federation = cls(keys, access, gateway)
+        federation = cls(keys, access, gateway, warning)
         federation._add(sites)
         access.save(folder)
         return federation
@@ -75,6 +77,20 @@ class Federation:
                 self.keys.invite(site, "site", url, url)
             else:
                 self.keys.add(site, url, url)
+
+
+def _gateway(folder: Path, access: SiteAccess, earlier: SiteAccess) -> tuple[Gateway, str]:
+    """The gateway, and a warning if it uses its copy of the user's certificate.
+
+    It does so if the files of the last start are gone, as on a new machine that has only the backup of this folder.
+    """
+    files = certificate, key = [Path(path) if path else None for path in (access.certificate, access.key)]
+    gateway = make_gateway(folder, access.public, access.listen, certificate, key)
+    copy, missing = gateway.folder / "server.pem", [file for file in files if file and not os.path.exists(file)]
+    if missing and copy.exists() and (access.certificate, access.key) == (earlier.certificate, earlier.key):
+        warning = f"warning: there is no {missing[0]}, so the gateway keeps the certificate of its last start"
+        return replace(gateway, certificate=copy, key=None), f"{warning} (--certificate and --key name new files)"
+    return gateway, ""
 
 
 def key_holder_option(text: str) -> str:

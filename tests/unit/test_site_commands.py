@@ -84,7 +84,7 @@ def test_the_gateway_warns_of_the_access_key_that_every_stack_once_had(
 ) -> None:
     words = ("gateway", "--public", "hub.example", "--listen", f"127.0.0.1:{free_port()}")
     said = quorate(*words, **operator | {"QUORATE_S3_ACCESS_KEY": key}).stderr
-    assert ("`make env`" in said) == (key == "quorate") and execv.called
+    assert ("anybody can guess" in said) == (key == "quorate") and execv.called
 
 
 @pytest.mark.parametrize(

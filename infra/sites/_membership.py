@@ -1,0 +1,60 @@
+"""Watches over a site that has joined: it waits while the coordinator is away, and stops when it has been removed."""
+
+import contextlib
+import os
+import signal
+import threading
+from collections.abc import Iterator
+
+import structlog
+
+from quorate.infra.sites import joining
+from quorate.infra.sites.invitation import Invitation
+from quorate.schemas.errors import DataError, QuorateError
+
+EVERY_S = 10.0
+REFUSALS = 2
+"""A site stops after so many refusals in a row. One is not enough, because Redis may just be getting its users back."""
+
+log = structlog.get_logger()
+
+
+@contextlib.contextmanager
+def while_member(credentials: Invitation) -> Iterator[None]:
+    """Interrupt the block when the coordinator no longer knows the site's key, and raise KeyRefused then.
+
+    A DataError gets the exit code 1, after which a service starts the site again: its images were in order when it
+    joined, and their disk may just not be mounted yet.
+    """
+    finished, removed = threading.Event(), threading.Event()
+    threading.Thread(target=_watch, args=(credentials, finished, removed), name="membership", daemon=True).start()
+    try:
+        yield
+    except DataError as e:
+        e.exit_code = 1
+        e.hint = "; ".join(filter(None, ("is the disk with the images mounted?", e.hint)))
+        raise
+    finally:
+        finished.set()
+        if removed.is_set():
+            raise joining.KeyRefused(
+                f"{credentials.site} stops, because {credentials.address} has removed it or withdrawn its key",
+                hint="everything in this folder stays; to take part again, ask for a new invitation",
+            )
+
+
+def _watch(credentials: Invitation, finished: threading.Event, removed: threading.Event) -> None:
+    """Celery would try a refused password for ever, and would not say that a certificate must be renewed."""
+    refusals, last_advice = 0, ""
+    while not finished.wait(EVERY_S):
+        try:
+            refusals = 0 if joining._is_accepted(credentials) else refusals + 1
+            last_advice = ""
+        except QuorateError as e:
+            if e.hint != last_advice:  # once for each kind of outage
+                log.warning("no connection to the coordinator, trying again", error=str(e))
+            refusals, last_advice = 0, e.hint
+        if refusals >= REFUSALS:
+            removed.set()
+            os.kill(os.getpid(), signal.SIGTERM)
+            return
