@@ -30,6 +30,7 @@ if TYPE_CHECKING:
 
     from quorate.orchestrator.api.image_inputs import Images
     from quorate.orchestrator.api.model import Model
+    from quorate.orchestrator.export._open_model import Opened
     from quorate.orchestrator.reports.html.pictures import Picture
     from quorate.workers.inference.classifier import Classifier
 
@@ -317,8 +318,12 @@ class Result:
             raise ConfigError(message, hint=f"quorate.load({self.name!r}) reads the new ones")
 
     @cached_property
-    @python_hints()
     def _classifier(self) -> "Classifier":
+        return self._opened.classifier
+
+    @cached_property
+    @python_hints()
+    def _opened(self) -> "Opened":
         from quorate.orchestrator.export._open_model import model_at  # noqa: PLC0415
         from quorate.workers.standard_settings import standard_settings  # noqa: PLC0415
 
@@ -328,4 +333,4 @@ class Result:
                 plugins=self._plugins,
             )  # fmt: skip
         self._check_unchanged()
-        return opened.classifier
+        return opened
