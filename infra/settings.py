@@ -167,6 +167,7 @@ class Settings(BaseSettings):
     keys: the folder with the keys of the loop. worker_key: that of a worker. With them, messages are signed.
     proxy: the HTTP proxy through which a worker reaches Redis and S3. It may contain a password.
     patience_s: seconds that the loop waits for a server that does not answer.
+    serve_token: the secret that clients of `quorate serve` must send.
     """
 
     model_config = SettingsConfigDict(env_prefix=PREFIX, frozen=True, extra="ignore")
@@ -191,6 +192,7 @@ class Settings(BaseSettings):
     proxy: Annotated[str, AfterValidator(_proxy)] = Field(default="", repr=False)
     ca: Annotated[str, AfterValidator(ca_certificate)] = Field(default="", repr=False)
     patience_s: float = Field(default=300.0, ge=0, le=86_400, allow_inf_nan=False)
+    serve_token: SecretStr = SecretStr("")
 
     @field_validator("log", mode="before")
     @classmethod
