@@ -19,18 +19,40 @@ if os.path.isfile(os.path.join(_FOLDER, "schemas")):  # a checkout on Windows, w
     __path__.append(os.path.dirname(_FOLDER))
 
 __all__ = ["Comparison", "Progress", "Result", "__version__", "check", "compare", "init", "load", "run"]
+__all__ += [
+    "AggregationError", "BlobError", "Cancelled", "CodecError", "ConfigError", "DataError", "LeaseLost", "PluginError",
+    "QuorateError", "QuorumError", "RunFailed", "SettingsError", "StoreError", "WorkerFault",
+]  # fmt: skip
 
 if TYPE_CHECKING:
     from quorate.orchestrator.api.comparison import Comparison
     from quorate.orchestrator.api.functions import check, compare, init, load, run
     from quorate.orchestrator.api.progress import Progress
     from quorate.orchestrator.api.result import Result
+    from quorate.schemas.errors import (
+        AggregationError,
+        BlobError,
+        Cancelled,
+        CodecError,
+        ConfigError,
+        DataError,
+        LeaseLost,
+        PluginError,
+        QuorateError,
+        QuorumError,
+        RunFailed,
+        SettingsError,
+        StoreError,
+        WorkerFault,
+    )
 else:
     _CLASSES = ("Comparison", "Progress", "Result")
 
     def __getattr__(name: str) -> Any:  # so that `import quorate` is quick
         if name not in __all__:
             raise AttributeError(f"module 'quorate' has no attribute {name!r}")
+        if error := getattr(importlib.import_module("quorate.schemas.errors"), name, None):
+            return error
         module = name.lower() if name in _CLASSES else "functions"
         return getattr(importlib.import_module(f"quorate.orchestrator.api.{module}"), name)
 

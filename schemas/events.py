@@ -267,6 +267,7 @@ class FinishedEvent(Facts):
 
     status: Literal["finished", "failed", "cancelled", "unfinished"]
     reason: str = ""
+    code: str = ""
     best: dict[str, Any] = {}
     private: dict[str, str] = {}
     snapshot: bool = False

@@ -73,6 +73,7 @@ class Report(Frozen):
     run: Name
     status: Literal["finished", "failed", "cancelled", "unfinished"]
     reason: str = Field("", description="why, if the run ended before its last version")
+    code: str = Field("", exclude_if=operator.not_, description="the kind of failure, for programs (docs/python.md)")
     version: NonNegativeInt = Field(description="number of the last committed version")
     seconds: float = Field(ge=0, description="wall seconds from the first to the last event, pauses included")
     virtual_seconds: float | None = Field(None, description="virtual seconds; null for a run on the wall clock")

@@ -22,7 +22,7 @@ from quorate.orchestrator.formatting import print_error
 from quorate.orchestrator.reports import comparison
 from quorate.orchestrator.storage import run_folder
 from quorate.orchestrator.storage.journal import read_journal
-from quorate.schemas.errors import Cancelled, ConfigError, RunFailed
+from quorate.schemas.errors import AggregationError, Cancelled, ConfigError, QuorumError, RunFailed
 from quorate.schemas.experiment import Experiment, Model
 from quorate.schemas.input_parsing import parse_input
 
@@ -100,7 +100,8 @@ def run(
         changed = read(experiment, name, changes)
         report, folder = launcher.launch(changed, name=name, quiet=not verbose, verbose=verbose == 2, callback=callback)
     if report.status != "finished":
-        error = Cancelled if report.status == "cancelled" else RunFailed
+        kinds = {kind.code: kind for kind in (QuorumError, AggregationError)}
+        error = Cancelled if report.status == "cancelled" else kinds.get(report.code, RunFailed)
         raise error(report.reason or f"run {report.run} was {report.status}", hint=f"see quorate.load({report.run!r})")
     return Result(folder, plugins=None)
 

@@ -69,7 +69,7 @@ def ending(runtime: Runtime, name: str) -> tuple[str, str] | None:
     """The final status of a run and its reason, from `runs/` or from the store. None if it has not ended."""
     path = FOLDER / name / "report.json"
     saved = read_report(path) if path.exists() else None
-    may_have_gone_on = saved and (saved.status == "finished" or is_resumable(saved.status, saved.reason))
+    may_have_gone_on = saved and (saved.status == "finished" or is_resumable(saved.status, saved.reason, saved.code))
     is_stored = saved is None or (may_have_gone_on and runs.exists(runtime, name))
     ended = Commits(name, runtime.blobs).final() if is_stored else saved
     return (ended.status, one_line(ended.reason, 500)) if ended else None

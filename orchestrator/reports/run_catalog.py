@@ -109,7 +109,7 @@ class RunCatalog:
             report = read_report(FOLDER / name / REPORT)
         except ConfigError:  # whoever reads the folder says what is wrong with it
             return True
-        if is_resumable(report.status, report.reason):
+        if is_resumable(report.status, report.reason, report.code):
             with contextlib.suppress(BlobError, SettingsError):
                 self.blobs.read(keys.experiment(name), limit=LARGEST_EXPERIMENT)
                 return Commits(name, self.blobs).final() is not None

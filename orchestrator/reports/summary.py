@@ -117,6 +117,7 @@ def build_report(run: str, events: list[Event], adapter_sha256: str | None) -> R
         run=run,
         status=finished.status,
         reason=finished.reason,
+        code=finished.code,
         objective=started.experiment.get("objective", "single_label"),
         **scores_at(totals.evaluations, totals.version),
         seconds=max(0.0, events[-1].wall - events[0].wall),

@@ -73,7 +73,8 @@ def _status(job: Job, experiment: Experiment) -> str:
     report = read_report(path)
     if report.status == "finished":
         return "finished"
-    return "stopped" if experiment.sites and more_versions.is_resumable(report.status, report.reason) else "over"
+    is_resumable = more_versions.is_resumable(report.status, report.reason, report.code)
+    return "stopped" if experiment.sites and is_resumable else "over"
 
 
 def _experiment(job: Job) -> Experiment | None:

@@ -4,11 +4,12 @@ from math import inf
 
 import pytest
 
+import quorate
 from quorate.orchestrator.engine.scheduler import Scheduler
 from quorate.orchestrator.storage.more_versions import is_resumable
 from quorate.schemas.errors import AggregationError, Cancelled, QuorumError, RunFailed
 from tests.support.hospitals import Federation, Trouble, federated, painted
-from tests.support.small_runs import events
+from tests.support.toys import experiment, paint
 
 
 def test_the_codes_stay_as_they_are_stored():
@@ -36,7 +37,16 @@ def test_a_run_goes_on_after_a_failure_in_other_words(tmp_path, monkeypatch):
     sites = Federation(tmp_path, painted(tmp_path / "images"), [Trouble("south", "train", 1, inf)])
     failed = sites.run(federated(pause_s=0))
     assert failed.report.reason == "nobody came; the run can be resumed"
-    assert events(failed.events, "finished")[0].facts["code"] == "too_few_updates"
+    assert failed.report.code == "too_few_updates"
     sites.troubles = ()
     sites.queues.clear()
     assert sites.run(federated({"deadline_s": 120}, pause_s=0)).report.status == "finished"
+
+
+def test_python_raises_the_error_that_ended_the_run(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    silent = {"rounds": {"floor": 2, "retries": 0}, "simulate": {"dropout": 0.999}}
+    with pytest.raises(quorate.QuorumError) as caught:
+        quorate.run(experiment(paint(tmp_path / "images"), **silent), name="silent", verbose=False)
+    assert isinstance(caught.value, QuorumError) and isinstance(caught.value, quorate.QuorateError)
+    assert caught.value.code == quorate.load("silent").details.code == "too_few_updates"
