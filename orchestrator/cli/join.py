@@ -16,6 +16,7 @@ from quorate.infra.access.worker_stores import SiteState
 from quorate.infra.files import write_whole
 from quorate.infra.local.local_servers import refuse_windows
 from quorate.infra.sites import joining
+from quorate.infra.sites._membership import while_member
 from quorate.infra.sites.calls import serve_calls
 from quorate.infra.sites.events import HEARTBEAT_S, EventWriter
 from quorate.infra.sites.invitation import Invitation, join_command, read_invitation
@@ -49,9 +50,10 @@ def join(invitation: Path | None, images: Path | None, health: bool) -> None:
     _wait_for_coordinator(credentials)
     os.environ.update(credentials.environment())
     click.echo(f"{credentials.site} is connected to {credentials.address} with TLS. Ctrl-C stops it.")
-    if credentials.role == "key-holder":
-        return _hold_keys(credentials)
-    sys.exit(celery_worker.main(pool=False, site=credentials.site, data=SITE_FILE))
+    with while_member(credentials):
+        if credentials.role == "key-holder":
+            return _hold_keys(credentials)
+        sys.exit(celery_worker.main(pool=False, site=credentials.site, data=SITE_FILE))
 
 
 def _joined() -> Invitation:
