@@ -1,0 +1,80 @@
+"""The three forms in which `quorate predict` prints: text, CSV and JSON. Each prints an answer as soon as it has it."""
+
+import json
+import textwrap
+from collections.abc import Iterable, Sequence
+from typing import Any, NamedTuple
+
+import click
+
+from quorate.infra.formats._safe_csv import BYTE_ORDER_MARK, Cell, csv_line
+from quorate.orchestrator.formatting import counted, percent, plain, print_error
+from quorate.schemas._prediction import GroupPrediction, Prediction
+from quorate.schemas.adapter import AdapterFacts
+
+FLAGS = ("unfamiliar", "unsure")
+COUNTS = ("images", "unfamiliar_images", "unsure_images")
+"""What an answer for a group has in addition."""
+
+
+class Row(NamedTuple):
+    """The name of an image or a group, and its answer or the reason why the image cannot be read."""
+
+    name: str
+    result: Prediction | str
+
+
+def print_text(rows: Iterable[Row], facts: AdapterFacts, width: int) -> None:
+    """Print a line for each answer. width: to which names are padded."""
+    for name, result in rows:
+        if isinstance(result, str):
+            print_error(result)
+            continue
+        cells = [f"{name:<{width}}"]
+        if isinstance(result, GroupPrediction):
+            cells.append(f"{counted(result.images, 'image'):>10}")
+        cells += [f"{one.name} {percent(one.probability)}" for one in result.top]
+        if facts.thresholds:
+            cells.append(f"labels: {', '.join(result.labels or ()) or 'none'}")
+        click.echo("  ".join([*cells, *(f"[{flag}]" for flag in FLAGS if getattr(result, flag))]))
+
+
+def print_csv(rows: Iterable[Row], *, top: int, has_labels: bool, is_grouped: bool) -> None:
+    """Print a table in UTF-8. An unreadable image has a row too, with the reason in the last column."""
+    ranks = [f"{column}{f'_{n}' if n > 1 else ''}" for n in range(1, top + 1) for column in ("class", "probability")]
+    others = [*(["labels"] if has_labels else []), *FLAGS, *(COUNTS if is_grouped else ())]
+    header = ["group" if is_grouped else "image", *ranks, *others, "error"]
+    click.echo((BYTE_ORDER_MARK + csv_line(header)).encode(), nl=False)
+    for name, result in rows:
+        cells: list[Cell]
+        if isinstance(result, str):
+            print_error(result)
+            cells = [*[None] * (len(header) - 2), plain(result)]
+        else:
+            values = dict(result) | {"labels": "|".join(result.labels or ())}
+            cells = [cell for one in result.top[:top] for cell in (one.name, one.probability)]
+            cells += [*(values[column] for column in others), None]
+        click.echo(csv_line([name, *cells]).encode(), nl=False)
+
+
+def print_json(rows: Iterable[Row], facts: AdapterFacts, left_out: Sequence[str], *, is_grouped: bool) -> None:
+    """Print one document. left_out: is read after the last row."""
+    key, unreadable, separator = "group" if is_grouped else "image", list[dict[str, str]](), ""
+    model = facts.model_dump(mode="json", include={"run", "version", "sha256", "classes", "thresholds"})
+    click.echo(f'{{\n{_members(model)},\n  "{key}s": [', nl=False)
+    for name, result in rows:
+        if isinstance(result, str):
+            unreadable.append({"image": name, "why": result})
+        else:
+            click.echo(f"{separator}\n{textwrap.indent(_json({key: name, **result.as_json()}), '    ')}", nl=False)
+            separator = ","
+    click.echo(f"\n  ],\n{_members({'unreadable': unreadable, 'left_out': left_out})}\n}}")
+
+
+def _json(value: Any) -> str:
+    return json.dumps(value, indent=2, ensure_ascii=False)
+
+
+def _members(values: dict[str, Any]) -> str:
+    """A JSON object without its braces."""
+    return _json(values).removeprefix("{\n").removesuffix("\n}")
