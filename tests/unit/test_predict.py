@@ -1,0 +1,236 @@
+"""`quorate predict`: flags, CSV for spreadsheets, one answer per group, and answers that are printed as they come."""
+
+import csv
+import io
+import json
+import tracemalloc
+from contextlib import redirect_stdout
+from pathlib import Path
+
+import numpy as np
+import pytest
+import torch
+from click.testing import CliRunner
+
+from quorate.infra.formats._safe_csv import csv_line
+from quorate.orchestrator.cli import predict as command
+from quorate.orchestrator.cli.app import quorate as cli
+from quorate.workers.inference._answer import Answer
+from quorate.workers.inference._group_answer import GroupAnswer
+from quorate.workers.inference.classifier import Classifier
+from tests.support.dicom_files import dicom
+from tests.support.serving import TOY, coloured, flag_by_colour, run
+from tests.support.toys import COLOURS
+
+__all__ = ["run"]
+
+SCANS = {"ann/ann_1.png": "blue", "ann/ann_2.png": "blue", "ann/ann_3.png": "amber", "bob/bob_1.png": "green"}
+
+
+@pytest.fixture
+def predict(run, tmp_path, monkeypatch):
+    """The command, in a folder that has SCANS in `scans`."""
+    monkeypatch.chdir(tmp_path)
+    for name, colour in SCANS.items():
+        write(f"scans/{name}", coloured(colour))
+    return lambda *words: CliRunner().invoke(cli, ["predict", str(run), *words, "--plugin", TOY])
+
+
+def write(name, data):
+    Path(name).parent.mkdir(parents=True, exist_ok=True)
+    Path(name).write_bytes(data)
+
+
+def table_of(done):
+    assert done.stdout_bytes.startswith(b"\xef\xbb\xbf"), done.exception
+    return list(csv.DictReader(io.StringIO(done.stdout_bytes.decode("utf-8-sig"), newline=""), strict=True))
+
+
+def sizes(done):
+    assert done.exit_code == 0, done.exception
+    return {group["group"]: group["images"] for group in json.loads(done.stdout)["groups"]}
+
+
+def test_flags_are_in_all_three_forms(predict, monkeypatch):
+    flag_by_colour(monkeypatch)
+    ends = [line.partition("%")[2] for line in predict("scans", "--top", "1").stdout.splitlines()]
+    assert ends == ["  [unfamiliar]", "  [unfamiliar]", "", "  [unsure]"]
+    flags = [(True, False), (True, False), (False, False), (False, True)]
+    assert [
+        (one["unfamiliar"], one["unsure"]) for one in json.loads(predict("scans", "--json").stdout)["images"]
+    ] == flags
+    rows = table_of(predict("scans", "--csv"))
+    assert [(json.loads(row["unfamiliar"]), json.loads(row["unsure"])) for row in rows] == flags
+
+
+def test_json_keeps_its_keys_and_is_a_document_also_without_a_readable_image(predict):
+    document = json.loads(predict("scans", "--json").stdout)
+    assert set(document) == {"run", "version", "sha256", "classes", "images", "unreadable", "left_out"}
+    assert list(document["images"][0]) == ["image", "top", "unfamiliar", "unsure"]
+    assert document["images"][0]["unfamiliar"] is None
+    assert json.loads(predict("absent.png", "--json").stdout)["images"] == []
+
+
+def test_csv_has_a_row_for_every_image_with_the_numbers_of_json(predict):
+    write("scans/cut.png", coloured("blue")[:40])
+    done = predict("scans", "--csv", "--top", "9")
+    cut, *rows = table_of(done)
+    ranks = ["class", "probability", "class_2", "probability_2", "class_3", "probability_3"]
+    assert done.exit_code == 1 and list(cut) == ["image", *ranks, "unfamiliar", "unsure", "error"]
+    assert (cut["image"], cut["class"]) == ("scans/cut.png", "") and cut["error"].startswith("cannot read")
+    for row, one in zip(rows, json.loads(predict("scans", "--json").stdout)["images"], strict=True):
+        cells = [cell for top in one["top"] for cell in (top["class"], f"{top['probability']:.6f}")]
+        assert list(row.values()) == [one["image"], *cells, "", "", ""]
+
+
+@pytest.mark.parametrize(
+    "text", ["=1+1", "+1", "-1", "@SUM(A1)", " =1", "\t=1", "\r=1", "＝1", "a;=1", 'a;"=1', "a\n=1"]
+)
+def test_no_cell_is_a_formula_whichever_separator_a_spreadsheet_expects(text):
+    for separator in ",;\t":
+        rows = csv.reader(io.StringIO(csv_line([text, text]), newline=""), delimiter=separator)
+        assert not [cell for row in rows for cell in row if cell.lstrip().startswith(tuple("=+-@＝"))]
+
+
+def test_ordinary_cells_stay_as_they_are():
+    assert csv_line(["a-b=c", 'Müller, "A"', 0.25, 3, True, None]) == 'a-b=c,"Müller, ""A""",0.250000,3,true,\r\n'
+
+
+def test_names_of_files_groups_and_classes_are_no_formulas(predict, monkeypatch):
+    among = Classifier.among
+
+    def renamed(model, texts):
+        facts = model.facts.model_copy(update={"classes": ("=A1", "+b", "@c"), "thresholds": (0.0, 0.0, 1.0)})
+        return among(Classifier(**vars(model) | {"facts": facts}), texts)
+
+    monkeypatch.setattr(Classifier, "among", renamed)
+    write("=2+3/ü.png", coloured("amber"))
+    (row,) = table_of(predict("=2+3", "--csv"))
+    assert (row["image"], row["class"], row["labels"]) == ("'=2+3/ü.png", "'=A1", "'=A1|+b")
+    assert {row["class_2"], row["class_3"]} == {"'+b", "'@c"}
+    assert table_of(predict("=2+3", "--csv", "--per", "folder"))[0]["group"] == "'=2+3"
+
+
+def test_a_group_gets_the_mean_of_its_images_in_all_three_forms(predict, monkeypatch):
+    flag_by_colour(monkeypatch)
+    images = json.loads(predict("scans/ann", "--json").stdout)["images"]
+    blue = np.mean([top["probability"] for one in images for top in one["top"] if top["class"] == "blue"])
+    ann, bob = json.loads(predict("scans", "--per", "folder", "--json", "--top", "1").stdout)["groups"]
+    counts = {"images": 3, "unfamiliar": True, "unsure": False, "unfamiliar_images": 2, "unsure_images": 0}
+    assert ann == {"group": "scans/ann", "top": [{"class": "blue", "probability": pytest.approx(blue)}], **counts}
+    assert (bob["images"], bob["unfamiliar"], bob["unsure"]) == (1, False, True)
+    row = table_of(predict("scans", "--per", "folder", "--csv"))[0]
+    assert {key: json.loads(row[key]) for key in counts} == counts
+    line = predict("scans", "--per", "folder", "--top", "1").stdout.splitlines()[0]
+    assert line == f"scans/ann    3 images  blue {100 * blue:.1f} %  [unfamiliar]"
+
+
+@pytest.mark.parametrize(
+    ("images", "unfamiliar", "unsure"),
+    [
+        ("a a a", False, False),
+        ("a a a!", False, False),
+        ("a a!", True, False),
+        ("a a a?", False, False),
+        ("a a?", False, True),
+        ("a b", False, True),
+        ("a a b", False, False),
+        ("a a? b", False, True),
+    ],
+)
+def test_the_flags_of_a_group_follow_the_majority(images, unfamiliar, unsure):
+    group = GroupAnswer.empty(2)
+    for image in images.split():  # its class, ! if it is unfamiliar, ? if it is unsure
+        group.add(Answer(torch.tensor([0.9, 0.1] if "a" in image else [0.1, 0.9]), "!" in image, "?" in image))
+    assert (group.combined().unfamiliar, group.combined().unsure) == (unfamiliar, unsure)
+
+
+@pytest.mark.parametrize("pattern", ["{group}/**", "{group}_*.png", "*/{group}_{number}.png"])
+def test_a_pattern_names_the_groups(predict, pattern):
+    assert sizes(predict("scans", "--per", pattern, "--json")) == {"ann": 3, "bob": 1}
+
+
+def test_dicom_files_are_grouped_by_patient_across_folders_and_other_images_stay_alone(predict):
+    pixels = np.full((8, 8, 3), COLOURS["blue"], np.uint8)
+    for name, patient in {"ct/1/IM1": "P-1", "ct/1/IM2": "P-2", "ct/2/IM1": "p-1", "ct/2/IM2": ""}.items():
+        write(name, dicom(pixels, "RGB", PatientID=patient))
+    done = predict("ct", "scans/bob", "--per", "patient", "--json")
+    assert sizes(done) == {"P-1": 2, "P-2": 1, "ct/2/IM2": 1, "scans/bob/bob_1.png": 1}
+    assert "found no group for 2 images" in done.stderr
+
+
+def test_a_table_names_the_groups_by_path_name_or_id(predict):
+    write("old/bob_1.png", b"another file of the same name")
+    rows = ["File;Case", "scans/ann/ann_1.png;7", "ann_2.png;8", "ann_3;7", "old/bob_1.png;9", "absent.png;9"]
+    write("cases.csv", "\n".join(rows).encode())
+    done = predict("scans", "--table", "cases.csv", "--per", "case", "--path-column", "file", "--json")
+    assert sizes(done) == {"7": 2, "8": 1, "scans/bob/bob_1.png": 1}
+
+
+def test_an_unreadable_image_is_reported_and_its_group_is_answered_without_it(predict):
+    write("scans/bob/cut.png", coloured("blue")[:40])
+    done = predict("scans", "--per", "folder", "--json")
+    document = json.loads(done.stdout)
+    assert done.exit_code == 1 and [one["image"] for one in document["unreadable"]] == ["scans/bob/cut.png"]
+    assert [group["images"] for group in document["groups"]] == [3, 1]
+
+
+@pytest.mark.parametrize(
+    ("words", "cause"),
+    [
+        ("--csv --json", "either --json or --csv"),
+        ("--per ward", "--per takes patient, folder"),
+        ("--per patient", "only DICOM files have a patient id"),
+        ("--per {group}.jpg", "finds no group for any image"),
+        ("--per {group}/{ward}", "which is none of"),
+        ("--table t.csv", "--table needs --per"),
+        ("--table absent.csv --per case", "cannot read absent.csv"),
+        ("--table t.csv --per cases", "did you mean 'case'"),
+        ("--table t.csv --per case --path-column file", "no column 'file' for --path-column"),
+        ("--table t.csv --per path --path-column case", "no row of t.csv names one of the images"),
+        ("--table t.csv --per case", "is in the group 'y' here, and in 'x' above"),
+    ],
+)
+def test_a_mistake_names_its_cause_and_prints_no_answer(predict, words, cause):
+    write("t.csv", b"path,case\nann_1.png,x\nann_1,y\n")
+    done = predict("scans", *words.split())
+    assert getattr(done.exception, "exit_code", done.exit_code) == 2 and done.stdout == ""
+    assert cause in f"{done.exception} {done.stderr}"
+
+
+class Watching(io.RawIOBase):
+    """An output that keeps nothing but the traced memory at each tenth write."""
+
+    def __init__(self):
+        self.writes, self.memory = 0, np.zeros(1000, np.int64)
+
+    def writable(self):
+        return True
+
+    def write(self, data):
+        self.memory[self.writes // 10] = tracemalloc.get_traced_memory()[0]
+        self.writes += 1
+        return len(data)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("form", [[], ["--csv"], ["--json"]], ids=str)
+def test_memory_does_not_grow_with_the_number_of_images(run, form, tmp_path, monkeypatch):
+    monkeypatch.setattr(command, "_AHEAD", 50)
+    answer = Answer(torch.tensor([0.2, 0.3, 0.5]))
+    monkeypatch.setattr(Classifier, "_answers", lambda _, paths: (answer for _ in paths))
+    for i in range(3000):
+        write(tmp_path / f"{i // 50}/{i % 50}.png", b"")
+
+    def highest(*images):
+        tracemalloc.start()
+        try:
+            with io.TextIOWrapper(out := Watching()) as text, redirect_stdout(text):
+                cli(["predict", str(run), *map(str, images), "--plugin", TOY, *form], standalone_mode=False)
+        finally:
+            tracemalloc.stop()
+        return out.writes, out.memory.max()
+
+    highest(tmp_path / "0")
+    (_, few), (writes, many) = highest(*(tmp_path / str(i) for i in range(10))), highest(tmp_path)
+    assert writes >= 3000 and many - few < 40 * 2500  # bytes for each further image; its path alone takes 300

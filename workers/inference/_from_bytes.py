@@ -1,0 +1,38 @@
+"""Classifies images that are in memory. It writes no file and does not use the feature cache.
+
+The steps are those that a file takes through `Features.images`, so that the answers have the same bits.
+"""
+
+from collections.abc import Sequence
+
+import torch
+
+from quorate.workers.inference._answer import Answer
+from quorate.workers.inference.classifier import Classifier, Unreadable
+from quorate.workers.pixels.decoding import decode
+
+
+def pixels_of(model: Classifier, data: bytes) -> torch.Tensor | Unreadable:
+    """The backbone's input for the bytes of an image file, float32 (3, H, W), or why there is none."""
+    try:
+        image = decode(data)
+    except ValueError as e:
+        return Unreadable(str(e))
+    backbone = model.features.backbone
+    if transform := backbone.transform:
+        return torch.from_numpy(transform.scaled(transform.resized(image)))
+    return backbone.preprocess(image)
+
+
+def answers_to_pixels(model: Classifier, images: Sequence[torch.Tensor]) -> list[Answer | Unreadable]:
+    """An answer for each result of `pixels_of`. It does not depend on the other images."""
+    inputs = torch.stack(list(images))
+    if model.module.cached:
+        inputs = model._image_features.backbone.encode_images(inputs).half().float()
+    return [_answer(model, row) for row in inputs.split(1)]  # in a batch, the module would round differently
+
+
+def _answer(model: Classifier, row: torch.Tensor) -> Answer | Unreadable:
+    if not bool(row.isfinite().all()):
+        return Unreadable("the backbone's feature of it is not finite in half precision")
+    return model._answers_to(row)[0]
