@@ -9,6 +9,7 @@ from typing import Any, Literal, TypeVar
 
 from pydantic import ValidationError
 
+from quorate.schemas._lineage import Ancestor
 from quorate.schemas.base import Frozen
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.messages import ALL
@@ -48,13 +49,17 @@ class Update(Facts):
 
 
 class StartedEvent(Facts):
-    """The run began. virtual: its clock is simulated. site: the one that has kept this copy of a result."""
+    """The run began. virtual: its clock is simulated. site: the one that has kept this copy of a result.
+
+    earlier: in a site's copy, the run that this one started from.
+    """
 
     experiment: dict[str, Any] = {}
     seed: int = 0
     code_version: str = ""
     virtual: bool = True
     site: str = ""
+    earlier: str = ""
 
     @property
     def protection(self) -> str:
@@ -93,11 +98,12 @@ class JoinedEvent(Owners):
 
 
 class ContinuedEvent(Facts):
-    """Version 0 is the result of this earlier run."""
+    """Version 0 is the result of this earlier run. ancestors: that run and those that it descends from."""
 
     run: str = ""
     version: int = 0
     sha256: str = ""
+    ancestors: tuple[Ancestor, ...] = ()
 
 
 class ExtendedEvent(Facts):

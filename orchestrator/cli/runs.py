@@ -10,7 +10,7 @@ from quorate.infra import settings
 from quorate.orchestrator import formatting
 from quorate.orchestrator.cli.options import JSON
 from quorate.orchestrator.formatting import print_error
-from quorate.orchestrator.reports import site_results
+from quorate.orchestrator.reports import _descent, site_results
 from quorate.orchestrator.reports.run_catalog import RunCatalog
 from quorate.orchestrator.service.follower import obstacle
 from quorate.orchestrator.service.spool import Job, Spool
@@ -33,8 +33,12 @@ class Row:
 
 @click.command()
 @JSON
-def runs(as_json: bool) -> None:
+@click.option("--owner", metavar="NAME", help="List the runs whose models have learned from this site or client.")
+def runs(as_json: bool, owner: str | None = None) -> None:
     """List the runs in runs/, in the store and at the service, with their state."""
+    if owner is not None:
+        _print_holders(RunCatalog(settings.read()), owner, as_json=as_json)
+        return
     catalog, spool, own = RunCatalog(settings.read()), Spool(), site_results.scores_here()
     try:
         stored = set(catalog.names())
@@ -53,6 +57,19 @@ def runs(as_json: bool) -> None:
             formatting.stdout().print(_table(rows))
         elif not own:
             click.echo("no runs here yet: quorate run experiments/demo.yaml")
+    warn_if_incomplete(catalog)
+
+
+def _print_holders(catalog: RunCatalog, owner: str, *, as_json: bool) -> None:
+    known = _descent.lineages(catalog, print_error)
+    found = dict(_descent.holders(known, owner))
+    if as_json:
+        click.echo(json.dumps([{"run": run, "why": why} for run, why in found.items()], indent=2))
+    else:
+        others = sorted({name for line in known.values() for run in line for name in run.owners or ()})
+        nothing = f"no run here has learned from {owner} (the owners are: {formatting.listed(others) or 'none'})"
+        lines = [f"{run}: {why}" for run, why in found.items()] or [nothing]
+        formatting.print_lines(formatting.stdout(), "\n".join(lines))
     warn_if_incomplete(catalog)
 
 

@@ -31,6 +31,7 @@ def journal(evaluations: Sequence[KeptEvaluation]) -> list[Event]:
     first, last = evaluations[0], evaluations[-1]
     experiment = last.setting.experiment
     started = {"experiment": experiment.model_dump(mode="json"), "seed": experiment.seed, "site": last.site}
+    started |= {"earlier": last.setting.earlier.run} if last.setting.earlier else {}
     described = last.model_dump(mode="json", include={"clients", "domains"}) | {"held_out": sorted(last.held_out)}
     described |= last.setting.model_dump(mode="json", include={"classes", "fingerprint"})
     return [

@@ -1,0 +1,39 @@
+"""Which runs hold what an owner or an earlier run has contributed. Never imports torch."""
+
+from collections.abc import Callable, Iterator, Mapping, Sequence
+
+from quorate.orchestrator.reports.run_catalog import RunCatalog
+from quorate.orchestrator.storage._lineage import lineage
+from quorate.schemas._lineage import Ancestor
+from quorate.schemas.errors import QuorateError
+
+Lineages = Mapping[str, Sequence[Ancestor]]
+"""For each run: itself, and then its ancestors."""
+
+
+def lineages(catalog: RunCatalog, on_error: Callable[[str], None]) -> Lineages:
+    """Those of all runs that have a version. on_error: is told of each run that cannot be read."""
+    found = {}
+    for name in catalog.names():
+        try:
+            if events := catalog.events(name):
+                found[name] = lineage(name, None, events)
+        except QuorateError as e:
+            on_error(f"{name}: {e}")
+    return found
+
+
+def descendants(known: Lineages, run: str) -> list[str]:
+    """The runs that have started from this one, directly or through others."""
+    return [name for name, line in known.items() if name != run and any(a.run == run for a in line[1:])]
+
+
+def holders(known: Lineages, owner: str) -> Iterator[tuple[str, str]]:
+    """The runs whose models have or may have learned from an owner's images, each with the reason."""
+    for name, (own, *earlier) in known.items():
+        if own.has_owner(owner):
+            yield name, f"{owner} trained in it"
+        elif source := next((a for a in earlier if a.has_owner(owner)), None):
+            yield name, f"it descends from {source.run}, in which {owner} trained"
+        elif earlier and earlier[-1].owners is None:
+            yield name, f"perhaps: it descends from {earlier[-1].run}, whose owners are not on record"

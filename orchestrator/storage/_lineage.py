@@ -1,0 +1,69 @@
+"""Finds the runs and owners that a model descends from. Never imports torch.
+
+A run records its ancestors when it begins, so they stay known after they have been deleted.
+"""
+
+import json
+from collections.abc import Sequence
+from contextlib import suppress
+from pathlib import Path
+
+from pydantic import TypeAdapter
+
+from quorate.infra.files import read_whole
+from quorate.orchestrator.storage import keys, run_folder
+from quorate.orchestrator.storage.commits import LARGEST
+from quorate.orchestrator.storage.journal import read_journal
+from quorate.schemas._lineage import Ancestor
+from quorate.schemas.adapter import AdapterFacts
+from quorate.schemas.errors import ConfigError
+from quorate.schemas.evaluations import Evaluations
+from quorate.schemas.events import ContinuedEvent, StartedEvent, first
+from quorate.schemas.run_records import Event
+
+
+def lineage(run: str, version: int | None, events: Sequence[Event]) -> list[Ancestor]:
+    """A run itself and then its ancestors. A site's own copy of a run does not name the other owners."""
+    is_whole = events and not first(events, StartedEvent).site
+    owners = tuple(sorted(Evaluations(events).clients)) if is_whole else None
+    return [Ancestor(run=run, version=version, owners=owners), *ancestors(events)]
+
+
+def ancestors(events: Sequence[Event]) -> list[Ancestor]:
+    """The runs that the run of this journal descends from, the latest first."""
+    start = first(events, ContinuedEvent)
+    if not start.run:
+        return [Ancestor(run=earlier)] if (earlier := first(events, StartedEvent).earlier) else []
+    return list(start.ancestors) or lineage(start.run, start.version, _journal_before(start.run, events[0]))
+
+
+def recorded(path: str, facts: AdapterFacts) -> list[dict[str, object]]:
+    """The ancestors of a run that starts from the adapter at this path, as its journal holds them."""
+    folder = run_folder.find_adapter(Path(path)).parent
+    found = _of_export(folder, facts) or lineage(facts.run, facts.version, _journal_beside(folder, facts))
+    return [ancestor.model_dump(mode="json") for ancestor in found]
+
+
+def _of_export(folder: Path, facts: AdapterFacts) -> list[Ancestor]:
+    with suppress(OSError, ValueError, KeyError, TypeError, RecursionError):
+        config = json.loads(read_whole(folder / "config.json", LARGEST))
+        if config["sha256"] == facts.sha256:
+            return TypeAdapter(list[Ancestor]).validate_python(config["lineage"])
+    return []
+
+
+def _journal_beside(folder: Path, facts: AdapterFacts) -> list[Event]:
+    """The journal of the adapter's run, if the adapter is in that run's folder or in one of its versions."""
+    is_of_run = (folder / run_folder.REPORT).is_file() or folder.name == f"{facts.run}@{facts.version}"
+    with suppress(ConfigError):
+        return read_journal(folder) if is_of_run else []
+    return []
+
+
+def _journal_before(run: str, started: Event) -> list[Event]:
+    """Runs before release 0.9 recorded only the name of their parent. A run that began later is a namesake."""
+    with suppress(ConfigError):
+        events = read_journal(run_folder.FOLDER / keys.valid_run_name(run))
+        if events and events[0].wall < started.wall:
+            return events
+    return []
