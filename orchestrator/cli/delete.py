@@ -1,0 +1,154 @@
+"""`quorate delete`: deletes a run at the coordinator, or a site's part of it. Never imports torch."""
+
+import json
+import os
+from collections.abc import Iterator
+from contextlib import nullcontext, suppress
+from dataclasses import dataclass
+from pathlib import Path
+
+import click
+
+from quorate.infra import settings
+from quorate.infra._removal import is_folder
+from quorate.infra.runtime import Runtime, connect, connect_blobs
+from quorate.infra.settings import Settings
+from quorate.orchestrator import formatting
+from quorate.orchestrator.cli.options import SITE
+from quorate.orchestrator.formatting import counted, listed, print_error, print_lines
+from quorate.orchestrator.reports import _descent
+from quorate.orchestrator.reports.run_catalog import RunCatalog
+from quorate.orchestrator.service.spool import Spool
+from quorate.orchestrator.storage import _deletion, keys
+from quorate.orchestrator.storage._deletion import Files
+from quorate.orchestrator.storage.commits import LARGEST_EXPERIMENT
+from quorate.orchestrator.storage.outages import warn_once
+from quorate.schemas.errors import ConfigError, SettingsError
+from quorate.workers.governance import _run_files
+from quorate.workers.governance.site_file import site_here
+
+
+@dataclass(frozen=True)
+class _Found:
+    """What there is of a run. objects: their number in the store. private: the folder of the site, if it has a part."""
+
+    run: str
+    parts: list[Files]
+    objects: int
+    private: Path | None
+
+
+@click.command()
+@click.argument("run")
+@click.option("--yes", is_flag=True, help="Delete without asking.")
+@click.option("--keep-result", is_flag=True, help="Keep the model and its scores; delete the sums and all other state.")
+@SITE
+def delete(run: str, yes: bool, keep_result: bool, site: Path | None) -> None:
+    """Delete RUN from runs/ and from the store. At a site, delete the site's part of it.
+
+    It lists what would go, and asks. A site's ledger and its spent epsilon stay. If the command is interrupted, repeat
+    it.
+    """
+    environment = settings.read()
+    found = _find(keys.valid_run_name(run), environment, site, keep_result=keep_result)
+    runtime = connect(environment, notify=warn_once) if found.objects else None
+    _refuse_if_in_use(found, runtime)
+    print_lines(formatting.stdout(), "\n".join(_listing(found, environment)))
+    print_lines(formatting.stdout(), " ".join(_remarks(found, environment)), wrap=True)
+    if not yes:
+        _confirm(run)
+        _refuse_if_in_use(found, runtime)
+    _delete(found, runtime)
+    click.echo(f"deleted run {run}" + (", except its result" if keep_result else ""))
+
+
+def _find(run: str, environment: Settings, site: Path | None, *, keep_result: bool) -> _Found:
+    here = site_here(site)
+    try:
+        objects = len(_deletion.stored_keys(connect_blobs(environment, warn_once), run))
+    except SettingsError:
+        if not here:  # a site has no credentials for the store
+            raise
+        objects = 0
+    if keep_result and objects and not _deletion.has_result(run):
+        raise ConfigError(f"runs/ has no result of {run} to keep", hint=f"quorate run --resume {run} writes it")
+    at_site = [p for p in _deletion.site_files(here.private, run, keep_result=keep_result) if p.files] if here else []
+    job = Files.at("the service's log and events", Spool().job(run).folder)
+    parts = [part for part in (job, *at_site, *([] if keep_result else _deletion.result_folders(run))) if part.files]
+    if not parts and not objects:
+        problem = f"run {run} has only its result here" if _deletion.has_result(run) else f"there is no run {run!r}"
+        raise ConfigError(problem, hint="quorate runs lists what there is")
+    return _Found(run, parts, objects, here.private if here and at_site else None)
+
+
+def _refuse_if_in_use(found: _Found, runtime: Runtime | None) -> None:
+    job = Spool().job(found.run)
+    is_submitted = job.is_open() and not job.is_cancelled()
+    if is_submitted or job.has_loop() or (runtime and runtime.state.owner(found.run)):
+        raise _deletion.running(found.run)
+    if found.private:
+        _run_files.refuse_if_working(found.private, found.run)
+    places = {part.place.absolute() for part in found.parts}
+    for other, start in _starting_points(runtime):
+        if other != found.run and Path(start).parent in places:
+            message = f"run {other} starts from the model of {found.run}, and needs it until it has ended"
+            raise ConfigError(message, hint=f"let {other} end, or delete it first")
+
+
+def _starting_points(runtime: Runtime | None) -> Iterator[tuple[str, str]]:
+    """The runs that have not ended, with their `start_from`. One that cannot be read will not go on anyway."""
+    for job in Spool().jobs():
+        with suppress(ConfigError):
+            if job.is_open() and not job.is_cancelled():
+                yield job.name, str((job.submission().experiment or {}).get("start_from"))
+    if runtime:
+        stored = set(runtime.blobs.keys("runs/"))
+        for name in sorted({key.split("/")[1] for key in stored}):
+            if keys.experiment(name) in stored and keys.final(name) not in stored:
+                with suppress(ValueError, KeyError, TypeError):
+                    text = runtime.blobs.read(keys.experiment(name), limit=LARGEST_EXPERIMENT)
+                    yield name, str(json.loads(text)["start_from"])
+
+
+def _listing(found: _Found, environment: Settings) -> Iterator[str]:
+    yield f"This deletes of run {found.run}:"
+    if found.objects:
+        yield f"- {environment.blobs}: its versions and sums ({counted(found.objects, 'object')})"
+    for part in found.parts:
+        place = part.place.absolute()
+        shown = os.path.relpath(place) if place.is_relative_to(Path.cwd()) else place
+        yield f"- {shown}: {part.what} ({counted(len(part.files), 'file')})"
+
+
+def _remarks(found: _Found, environment: Settings) -> Iterator[str]:
+    """What stays."""
+    yield "Exports and backups stay."
+    if found.private:
+        yield "So do the ledger, the spent epsilon, and what the coordinator holds."
+        if not _run_files.has_seen_end(found.private, found.run):
+            yield "This site has not seen the run end. If it is only paused, the site cannot go on with it."
+    if not found.objects and not _deletion.has_result(found.run):
+        return
+    if not found.objects:
+        yield f"The store {environment.blobs} has nothing of this run. If it ran with other settings, load them first."
+    if later := _descent.descendants(_descent.lineages(RunCatalog(environment), print_error), found.run):
+        yield f"These runs descend from it, and keep what it has learned: {listed(later)}."
+
+
+def _confirm(run: str) -> None:
+    with suppress(click.Abort):
+        if click.confirm(f"Delete run {run}? This cannot be undone."):
+            return
+    raise ConfigError("nothing was deleted", hint="answer y, or add --yes")
+
+
+def _delete(found: _Found, runtime: Runtime | None) -> None:
+    """The submission goes first, so that the service does not start the run again."""
+    job = Spool().job(found.run).folder
+    with _deletion.owning(runtime, found.run) if runtime else nullcontext() as blobs:
+        if is_folder(job):
+            (job / "submission.json").unlink(missing_ok=True)
+        if runtime and blobs:
+            _deletion.delete_stored(runtime, blobs, found.run)
+        for part in found.parts:
+            part.delete()

@@ -1,0 +1,109 @@
+"""Finds and deletes all that this machine and its store hold of one run. Never imports torch.
+
+What shows that a run exists and has ended goes last. So an interrupted deletion can be repeated, and the rest of an
+ended run is never resumed.
+"""
+
+import os
+import re
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass
+from pathlib import Path
+
+from quorate.infra._removal import files_in, is_folder, remove_empty_folders
+from quorate.infra.blobs import BlobStore, FileBlobs
+from quorate.infra.runtime import Runtime
+from quorate.orchestrator.storage import keys, run_folder
+from quorate.orchestrator.storage.journal import FILE as JOURNAL
+from quorate.orchestrator.storage.lease import Lease, LeasedBlobs
+from quorate.schemas.errors import ConfigError, LeaseLost, StoreError
+from quorate.workers.governance import _run_files
+from quorate.workers.governance.kept_results import KeptResults
+
+
+@dataclass(frozen=True)
+class Files:
+    """A part of a run on this disk. what: in words. place: its folder, or its one file. files: in the order to go."""
+
+    what: str
+    place: Path
+    files: list[Path]
+
+    @classmethod
+    def at(cls, what: str, place: Path, last: str = "") -> "Files":
+        """Everything at a place. last: the name of the file that goes last."""
+        words = "only this link, not what it leads to" if place.is_symlink() else what
+        return cls(words, place, sorted(files_in(place), key=lambda file: file == place / last))
+
+    def delete(self) -> None:
+        """Raises OSError."""
+        for file in self.files:
+            file.unlink(missing_ok=True)
+        remove_empty_folders(self.place)
+
+
+def result_folders(run: str) -> Iterator[Files]:
+    """The copies of single versions in `runs/`, and the result. A folder that Quorate did not write is neither."""
+    for folder in sorted(run_folder.FOLDER.glob(f"{run}@*")):
+        if re.fullmatch(r"\d+", folder.name.partition("@")[2]) and os.path.lexists(folder / JOURNAL):
+            yield Files.at("a copy of one version", folder, last=JOURNAL)
+    if has_result(run):
+        yield Files.at("the model, the report and the journal", run_folder.FOLDER / run, last=run_folder.REPORT)
+
+
+def has_result(run: str) -> bool:
+    """Whether `runs/` has the folder of this run."""
+    return os.path.lexists(run_folder.FOLDER / run / run_folder.REPORT)
+
+
+def site_files(private: Path, run: str, *, keep_result: bool) -> Iterator[Files]:
+    """The parts of a run in a site's private folder."""
+    yield Files("this site's private state", private / run, _run_files.private_state(private, run))
+    if not keep_result:
+        yield Files.at("which image was in which part", _run_files.split_record(private, run))
+        place = KeptResults(private).folder / run
+        yield Files("this site's models and scores", place, _run_files.kept_models(private, run))
+
+
+def stored_keys(blobs: BlobStore, run: str) -> list[str]:
+    """The keys of a run's objects. Raises BlobError, and ConfigError if they lie behind a link."""
+    if isinstance(blobs, FileBlobs) and (folder := blobs.root / keys.root(run)).exists() and not is_folder(folder):
+        raise ConfigError(f"{folder} is not a folder of the store, but a link or a file", hint="remove it yourself")
+    return list(blobs.keys(keys.root(run)))
+
+
+def running(run: str) -> ConfigError:
+    """The error for a run that a loop owns."""
+    return ConfigError(f"run {run} is running", hint=f"let it end, or stop it with: quorate cancel {run}")
+
+
+@contextmanager
+def owning(runtime: Runtime, run: str) -> Iterator[BlobStore]:
+    """The store, while no loop can take the run. Raises ConfigError if one has it."""
+    lease = Lease(run, f"quorate-delete-{os.urandom(4).hex()}", runtime.state)
+    try:
+        lease.acquire()
+    except LeaseLost:
+        raise running(run) from None
+    try:
+        yield LeasedBlobs(runtime.blobs, lease)
+    finally:
+        with suppress(StoreError):  # then the lease ends by itself
+            lease.release()
+
+
+def delete_stored(runtime: Runtime, blobs: BlobStore, run: str) -> None:
+    """Delete a run's objects, stream and state. blobs: from `owning`. Raises BlobError, StoreError, OSError."""
+    marks = (keys.final(run), keys.experiment(run))
+    runtime.stream.delete(run)
+    blobs.delete(*(key for key in blobs.keys(keys.root(run)) if key not in marks))
+    if isinstance(runtime.blobs, FileBlobs):  # interrupted writes have left hidden files, which have no key
+        for file in files_in(runtime.blobs.root / keys.root(run)):
+            if file.name.startswith("."):
+                file.unlink(missing_ok=True)
+    runtime.state.forget(run)
+    for mark in marks:
+        runtime.blobs.delete(mark)  # not through the lease, which would store a state again
+    if isinstance(runtime.blobs, FileBlobs):
+        remove_empty_folders(runtime.blobs.root / keys.root(run))

@@ -1,0 +1,60 @@
+"""What a site holds of one run in its private folder, and whether it still works for that run.
+
+The ledger, the approvals and the record of noised updates are not part of it: they bound the site's epsilon.
+"""
+
+import re
+import time
+from contextlib import suppress
+from math import ceil
+from pathlib import Path
+
+from quorate.infra._removal import files_in
+from quorate.schemas.errors import ConfigError
+from quorate.workers.governance.kept_results import KeptResults
+from quorate.workers.governance.ledger import Ledger
+
+QUIET_S = 600.0
+"""A site is not told that a run has ended. One that has asked nothing for this long counts as stopped."""
+
+STATE_FILE = r"[^/]+/([0-9a-f]{64}\.safetensors|\.[0-9a-f]{16})"
+"""A client's private state, or a write of it that was interrupted. The folder `private` may hold other files too."""
+
+
+def private_state(private: Path, run: str) -> list[Path]:
+    """The files of the clients' private state."""
+    folder = private / run
+    return [file for file in files_in(folder) if re.fullmatch(STATE_FILE, file.relative_to(folder).as_posix())]
+
+
+def split_record(private: Path, run: str) -> Path:
+    """The file that says which image was in which part."""
+    return private / ".splits" / f"{run}.json"
+
+
+def kept_models(private: Path, run: str) -> list[Path]:
+    """The files of the kept versions. The newest one is last, because it shows that the run has ended."""
+    return sorted(files_in(KeptResults(private).folder / run), key=_version)
+
+
+def has_seen_end(private: Path, run: str) -> bool:
+    """Whether the site has the last version that the run has planned."""
+    results = KeptResults(private)
+    with suppress(ConfigError):  # a damaged file can be deleted too
+        for version in results.versions(run)[-1:]:
+            return all(version >= k.setting.experiment.rounds.versions for k in results.read(run, version).values())
+    return False
+
+
+def refuse_if_working(private: Path, run: str) -> None:
+    """Raise ConfigError if the run has not reached its end here, and something has left for it recently."""
+    sent = (record.time.timestamp() for record in Ledger(private).records(lambda _: None) if record.run == run)
+    left_s = max(sent, default=0.0) + QUIET_S - time.time()
+    if left_s > 0 and not has_seen_end(private, run):
+        hint = f"let it end, or stop the site's worker and try again in {ceil(left_s / 60)} min"
+        raise ConfigError(f"this site may still be working for run {run}", hint=hint)
+
+
+def _version(file: Path) -> int:
+    number = file.name.partition("-")[0]
+    return int(number) if number.isdecimal() else -1
