@@ -166,6 +166,7 @@ class Settings(BaseSettings):
     ca: the certificate (PEM) of the CA that a worker trusts for Redis and S3, and for nothing else.
     keys: the folder with the keys of the loop. worker_key: that of a worker. With them, messages are signed.
     proxy: the HTTP proxy through which a worker reaches Redis and S3. It may contain a password.
+    weights: the folder with the copies that `quorate weights` writes. A backbone that is there is not downloaded.
     patience_s: seconds that the loop waits for a server that does not answer.
     serve_token: the secret that clients of `quorate serve` must send.
     """
@@ -191,6 +192,7 @@ class Settings(BaseSettings):
     worker_key: SecretStr = SecretStr("")
     proxy: Annotated[str, AfterValidator(_proxy)] = Field(default="", repr=False)
     ca: Annotated[str, AfterValidator(ca_certificate)] = Field(default="", repr=False)
+    weights: Path = Path("weights")
     patience_s: float = Field(default=300.0, ge=0, le=86_400, allow_inf_nan=False)
     serve_token: SecretStr = SecretStr("")
 
@@ -199,12 +201,14 @@ class Settings(BaseSettings):
     def _lower(cls, value: object) -> object:
         return value.lower() if isinstance(value, str) else value
 
-    @field_validator("cache", "keys", "tensorboard", mode="before")
+    @field_validator("cache", "keys", "tensorboard", "weights", mode="before")
     @classmethod
     def _at_home(cls, value: object, info: ValidationInfo) -> object:
         """Expand `~`, which no shell has done for values from systemd or Docker."""
         if value == "" and info.field_name == "cache":
             return _cache()
+        if value == "" and info.field_name == "weights":
+            return "weights"
         return os.path.expanduser(value) if isinstance(value, str) else value
 
     @field_validator("*", mode="before")

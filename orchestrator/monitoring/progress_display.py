@@ -162,7 +162,8 @@ class ProgressDisplay(LiveDisplay):
     def _started(self, facts: events.StartedEvent) -> None:
         e = self.experiment
         params = e.model.backbone.params
-        backbone = params.get("repo") or f"{e.model.backbone.name} {params.get('model') or ''}".strip()
+        repo = str(params.get("repo") or "").partition("@")[0]
+        backbone = repo or f"{e.model.backbone.name} {params.get('model') or ''}".strip()
         self._print(f"run {self.run}: {e.method.name} on {backbone}, seed {e.seed}")
         if facts.protection:
             self._print(facts.protection)

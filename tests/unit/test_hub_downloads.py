@@ -3,6 +3,7 @@
 import hashlib
 import json
 import shutil
+import socket
 import threading
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
@@ -96,6 +97,20 @@ def test_an_interrupted_download_fetches_what_is_missing(hub, missing, is_listed
     hub.requests.clear()
     assert contents(download(NAME)) == FILES
     assert {path.rpartition("/")[2] for path in hub.requests} & FILES.keys() == {missing}
+
+
+def test_a_model_that_was_downloaded_by_its_commit_is_found_by_its_name(hub):
+    folder = download(f"{NAME}@{COMMIT}")
+    hub.requests.clear()
+    assert download(NAME) == folder and not hub.requests
+
+
+def test_a_hub_that_never_answers_is_given_up(hub, monkeypatch):
+    monkeypatch.setattr("quorate.workers.models._transformers.ANSWER_S", 0.05)
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        monkeypatch.setattr(constants, "ENDPOINT", f"http://127.0.0.1:{silent.getsockname()[1]}")
+        with pytest.raises(Exception, match="timed out"):
+            download(NAME)
 
 
 def test_naflex_is_refused_before_its_weights_are_downloaded(hub):

@@ -33,6 +33,7 @@ from quorate.schemas.errors import (
 from quorate.schemas.messages import Task, TaskFailure, TaskReference, overdue
 from quorate.workers import device
 from quorate.workers.execution.site import Site
+from quorate.workers.models._unavailable import WeightsUnavailable
 
 _GPU_ERROR = re.compile(
     r"\b(CUDA|cuDNN|CUDNN|cuBLAS|CUBLAS|cuFFT|CUFFT|cusolver|cusparse|HIP|hipBLAS|rocBLAS|MIOpen|MPS)\b.{0,40}?"
@@ -77,7 +78,8 @@ def public_message(error: Exception, site: Site | None = None) -> str:
     if site:
         message = message.replace(f"the machine {socket.gethostname()} ", f"a machine of site {site.name} ")
     if site and not isinstance(error, Refused) and not _may_leave_site(error, message):
-        message = f"{type(error).__name__} at site {site.name}: see the worker's log there"
+        withheld = f"{type(error).__name__} at site {site.name}: see the worker's log there"
+        message = error.public if isinstance(error, WeightsUnavailable) else withheld
     return redact_urls(message).encode(errors="backslashreplace").decode()[:2000]
 
 

@@ -24,6 +24,7 @@ from quorate.workers.models._build import SHAPES_ONLY, Checkpoint, Precision, bu
 from quorate.workers.models._module_copies import replaced
 from quorate.workers.models._packed import packed
 from quorate.workers.models._reproducible import BATCH, batch_size, deterministic, encode
+from quorate.workers.models._unavailable import WeightsUnavailable
 from quorate.workers.models._weights import inspect, one_line
 from quorate.workers.models._weights_hash import weights_hash
 from quorate.workers.pixels.image_transform import ImageTransform
@@ -53,8 +54,13 @@ class Clip(Backbone):
     @cached_property
     def checkpoint(self) -> Checkpoint:
         """The result of `find`, with a readable file. Builds no model."""
-        found = self.find()
-        inspect(found.weights)
+        try:
+            found = self.find()
+            inspect(found.weights)
+        except ConfigError as e:
+            if type(e) is not ConfigError:  # callers tell its kinds apart
+                raise
+            raise WeightsUnavailable(e.message, hint=e.hint) from e
         return found
 
     def check_weights(self) -> None:

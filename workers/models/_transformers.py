@@ -5,7 +5,9 @@ differently is refused.
 """
 
 import json
+import os
 from contextlib import suppress
+from itertools import product
 from pathlib import Path
 from typing import Any, Literal, TypeVar
 
@@ -26,6 +28,9 @@ WEIGHTS = ("model.safetensors", "pytorch_model.bin")
 
 TOKENIZER = ("vocab.json", "tokenizer.json", "tokenizer_config.json", *_siglip.VOCABULARIES)
 PROCESSOR = "*processor_config.json"
+
+ANSWER_S = 30.0
+"""How long the hub may take to answer at all."""
 
 Parsed = TypeVar("Parsed", bound=BaseModel)
 
@@ -96,11 +101,12 @@ def download(repo: str) -> Path:
 
     The hub is not asked about a model that is cached: a site may have no internet, and the weights must not change.
     """
-    from huggingface_hub import snapshot_download  # noqa: PLC0415
+    from huggingface_hub import HfApi, snapshot_download  # noqa: PLC0415
 
     name, _, revision = repo.partition("@")
-    if cached := _cached(name, revision or None):
+    if cached := cached_folder(name, revision or None):
         return cached
+    HfApi().model_info(name, timeout=ANSWER_S)  # the download itself would wait for ever behind a silent firewall
     # Only snapshots: a mirror may give single files another revision, which would hide the cached weights.
     folder = Path(snapshot_download(name, revision=revision or None, allow_patterns=[CONFIG], tqdm_class=_HiddenBar))
     _kind(_read(folder / CONFIG), Path(name))  # before gigabytes are downloaded
@@ -112,16 +118,31 @@ def download(repo: str) -> Path:
     return folder
 
 
-def _cached(name: str, revision: str | None) -> Path | None:
+def cached_folder(name: str, revision: str | None) -> Path | None:
     """The folder of a model in the hub's cache, if it has all the files that are needed."""
     from huggingface_hub import snapshot_download  # noqa: PLC0415
 
-    for weights in WEIGHTS:
-        with suppress(OSError):  # there is no such folder, or its download was interrupted
-            folder = snapshot_download(name, revision=revision, allow_patterns=_files(weights), local_files_only=True)
+    for commit, weights in product([revision] if revision else _unpinned(name), WEIGHTS):
+        with suppress(OSError, ValueError):  # there is no such folder or name, or its download was interrupted
+            folder = snapshot_download(name, revision=commit, allow_patterns=_files(weights), local_files_only=True)
             if Path(folder, weights).exists() and Path(folder, CONFIG).exists() and _is_whole(Path(folder)):
                 return Path(folder)
     return None
+
+
+def _unpinned(name: str) -> list[str]:
+    """The revisions that stand for a name alone. After a download by commit, the cache does not know `main`."""
+    from huggingface_hub import constants  # noqa: PLC0415
+
+    folder = Path(constants.HF_HUB_CACHE, "--".join(["models", *name.split("/")]))
+    if (folder / "refs" / "main").exists():
+        return ["main"]
+    return [snapshot.name for snapshot in sorted(folder.glob("snapshots/*"), key=os.path.getmtime)]
+
+
+def files_in(folder: Path) -> list[Path]:
+    """The files of a model that Quorate reads. Raises ConfigError."""
+    return sorted({file for pattern in _files(_weights(folder).name) for file in folder.glob(pattern)})
 
 
 def _is_whole(snapshot: Path) -> bool:

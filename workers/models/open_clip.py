@@ -16,19 +16,24 @@ from typing import Any, Literal, Self
 import structlog
 from pydantic import model_validator
 
+from quorate.infra import settings
 from quorate.schemas.base import Frozen
 from quorate.schemas.errors import ConfigError
-from quorate.workers.models import _folder, _transformers
+from quorate.workers.models import _folder, _local_copies, _transformers
 from quorate.workers.models._build import Checkpoint, Precision, library
 from quorate.workers.models._bundled import MEAN, STD
 from quorate.workers.models._clip import Clip
 from quorate.workers.models._fit import FitParameter, with_fit
 from quorate.workers.models._siglip import CPU_BATCH
+from quorate.workers.models._unavailable import WeightsUnavailable
 from quorate.workers.models._weights import HINT, one_line
 
 LOCAL = "local-dir:"
 
-DOWNLOAD_HINT = "check the connection, or use a local file or folder: model.backbone.params.weights"
+DOWNLOAD_HINT = (
+    "check the connection, bring a copy that `quorate weights` has made, or use a local file or folder: "
+    "model.backbone.params.weights"
+)
 
 PREPROCESS = {
     "mode": "RGB", "mean": MEAN, "std": STD, "interpolation": "bicubic", "resize_mode": "shortest", "fill_color": 0,
@@ -114,7 +119,8 @@ class OpenClip(Clip):
     def _locate(self) -> Checkpoint:
         model, where = self.params.model or "", self.params.weights
         if self.params.repo and where is None:  # other programs may have put open_clip's files into the same folder
-            return self._in(_download_repo(self.params.repo), of_transformers=True)
+            copy = _local_copies.find(settings.read().weights, self.params.repo)
+            return self._in(copy.folder if copy else _download_repo(self.params.repo), of_transformers=True)
         folder = Path(model.removeprefix(LOCAL)) if model.startswith(LOCAL) else where
         if folder is None or (where is not None and not folder.is_dir()):
             return self._named(where)
@@ -144,7 +150,8 @@ class OpenClip(Clip):
         preprocess = {k: v for k, v in published.items() if k in ("mean", "std", "interpolation", "resize_mode")}
         if where is None:
             _refuse_without_transformers(name, architecture)
-        found = where or _download(open_clip, name, published)
+        found = where or _copy_of_tag(f"{name}:{self.params.pretrained}")
+        found = found or _download(name, str(self.params.pretrained), published)
         return Checkpoint(name, found, architecture, preprocess, published=where is None)
 
     def _known_quick_gelu(self, published: dict[str, Any], where: Path | None) -> dict[str, bool]:
@@ -220,14 +227,44 @@ def _sizes(architecture: dict[str, Any]) -> dict[str, Any]:
     return found
 
 
-def _download(open_clip: Any, name: str, published: dict[str, Any]) -> Path:
+def _published_files(name: str) -> tuple[list[str], list[Path]]:
+    """The names of a model's revision, and its files, downloaded if necessary. Raises ConfigError.
+
+    name: `OWNER/NAME`, `OWNER/NAME@REVISION` or `MODEL:TAG`.
+    """
+    if "/" in name:
+        folder = _download_repo(name)
+        _transformers.find(folder)  # a model that Quorate cannot load is not worth carrying
+        revisions = dict.fromkeys([folder.name, name.partition("@")[2] or "main"])
+        return list(revisions), _transformers.files_in(folder)
+    model, _, tag = name.partition(":")
+    _architecture(model)
+    return [], [_download(model, tag, _published(library(), model, tag))]
+
+
+def _copy_of_tag(name: str) -> Path | None:
+    copy = _local_copies.find(settings.read().weights, name)
+    return copy.folder / next(iter(copy.record.files)) if copy else None
+
+
+def _cached_tag(published: dict[str, Any]) -> Path | None:
+    """The file that open_clip prefers, if the hub's cache has it. open_clip would ask the hub first."""
+    from huggingface_hub import try_to_load_from_cache  # noqa: PLC0415
+
+    repo, _, file = str(published.get("hf_hub") or "").rpartition("/")
+    preferred = str(Path(file).with_suffix(".safetensors")) if file else _folder.WEIGHTS
+    found = try_to_load_from_cache(repo, preferred) if repo else None
+    return Path(found) if isinstance(found, str) else None
+
+
+def _download(name: str, tag: str, published: dict[str, Any]) -> Path:
+    where = str(published.get("hf_hub") or published.get("url"))
     try:
-        with _one_line_about_retries(name, str(published.get("hf_hub") or published.get("url"))):
-            return Path(open_clip.download_pretrained(published))
+        with _one_line_about_retries(name, where):
+            return _cached_tag(published) or Path(library().download_pretrained(published))
     except Exception as e:  # the hub, sockets and proxies raise all kinds of errors
-        where = published.get("hf_hub") or published.get("url")
-        why = shorten(one_line(_first_cause(e)), 240)
-        raise ConfigError(f"cannot download the weights of {name} ({where}): {why}", hint=DOWNLOAD_HINT) from e
+        message = f"cannot download the weights of {name} ({where}): {shorten(one_line(_first_cause(e)), 240)}"
+        raise WeightsUnavailable.of_download(f"{name}:{tag}", message, DOWNLOAD_HINT) from e
 
 
 def _download_repo(repo: str) -> Path:
@@ -237,8 +274,8 @@ def _download_repo(repo: str) -> Path:
     except ConfigError:
         raise
     except Exception as e:  # as in `_download`
-        why = shorten(one_line(_first_cause(e)), 240)
-        raise ConfigError(f"cannot download {repo} from the Hugging Face hub: {why}", hint=DOWNLOAD_HINT) from e
+        message = f"cannot download {repo} from the Hugging Face hub: {shorten(one_line(_first_cause(e)), 240)}"
+        raise WeightsUnavailable.of_download(repo, message, DOWNLOAD_HINT) from e
 
 
 def _first_cause(error: BaseException) -> BaseException:

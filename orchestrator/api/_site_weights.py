@@ -1,0 +1,15 @@
+"""Checks a site's copies of weights, so that a damaged one is found before a run needs it."""
+
+from pathlib import Path
+
+from quorate.orchestrator.api.findings import Findings
+from quorate.workers.models import _local_copies
+
+
+def check_copies(root: Path, findings: Findings) -> None:
+    """Compare each copy with its hashes, and note which backbones need no download."""
+    for folder in _local_copies.folders_in(root):
+        with findings.step("checking the copy of the weights"):
+            copy = _local_copies.Copy.read(folder)
+            copy.check(contents=True)
+            findings.facts.append(f"{copy.name} needs no download: its copy in {root} is complete")
