@@ -7,6 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from quorate.infra.settings import Settings
+from quorate.orchestrator.api._site_weights import check_copies
 from quorate.orchestrator.api.data_warnings import data_warnings
 from quorate.orchestrator.api.encoding_time import encoding_time
 from quorate.orchestrator.api.findings import Findings
@@ -31,7 +32,7 @@ from quorate.workers.data.images import UNREADABLE_HINT, Images
 from quorate.workers.data.owners import Owner, Owners, owners_of, read_images
 from quorate.workers.data.run_split import Splitter
 from quorate.workers.execution.site import shared_domains
-from quorate.workers.governance import refusals
+from quorate.workers.governance import _exposure, refusals
 from quorate.workers.models._base import Backbone
 from quorate.workers.pixels import image_files
 
@@ -77,6 +78,7 @@ def check_experiment(plan: Plan, environment: Settings, findings: Findings) -> N
 
 def check_site(site: SiteData, environment: Settings, findings: Findings) -> None:
     """Check what a site offers, without a backbone: each run chooses its own."""
+    check_copies(environment.weights, findings)
     with findings.step("reading the data") as status:
         images = with_copies(read_images(site.data, environment.cache), environment.cache)
         owners = owners_of(images, site.data, seed=0, site="site")
@@ -86,6 +88,7 @@ def check_site(site: SiteData, environment: Settings, findings: Findings) -> Non
         _check_shapes(images.paths, None, findings)
         findings.facts += _what_leaves(site, owners)
         findings.facts += (f"policy: {line}" for line in site.policy.lines())
+        findings.facts += _exposure.of_policy(site.policy, [len(o.parts.train) for o in owners.clients.values()])
         everyone, is_masked = (owners.clients | owners.held_out).values(), bool(site.policy.masks or site.key_holder)
         findings.warnings += (
             refusal.message for refusal in refusals.of_counts(site.policy, everyone, masked=is_masked)

@@ -1,20 +1,24 @@
 """`quorate approve`: the owner of a site reads and approves experiments. Never imports torch."""
 
 import textwrap
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from pathlib import Path
 
 import click
 import yaml
 
+from quorate.infra import settings
 from quorate.orchestrator import formatting
 from quorate.orchestrator.cli.options import SITE
-from quorate.orchestrator.formatting import ago, print_lines
+from quorate.orchestrator.formatting import ago, print_error, print_lines
 from quorate.schemas.disclosure import disclosures
-from quorate.schemas.errors import ConfigError
+from quorate.schemas.errors import ConfigError, DataError
+from quorate.schemas.experiment import Experiment
 from quorate.schemas.site_records import ApprovalRequest
+from quorate.workers.governance import _exposure
 from quorate.workers.governance.approvals import SHOWN, Approvals, terms_of
-from quorate.workers.governance.site_file import read_site_file
+from quorate.workers.governance.site_file import SITE_FILE, read_site_file
+from quorate.workers.plugins import about
 
 
 @click.command()
@@ -40,6 +44,7 @@ def approve(experiment: str | None, yes: bool, revoke: bool, site: Path | None) 
         click.echo(f"experiment {sha256[:SHOWN]} is not approved any more")
         return
     _print_experiment(request)
+    _print_updates(request.experiment, site or SITE_FILE)
     if yes or _is_confirmed(sha256):
         approvals.approve(sha256)
         click.echo(f"approved {sha256[:SHOWN]}: the site works for it from the next task on")
@@ -84,6 +89,39 @@ def _print_experiment(request: ApprovalRequest) -> None:
     print_lines(console, "\n".join(lines), wrap=True)
     for item in disclosures(terms):
         click.echo(textwrap.fill(str(item), console.width, initial_indent="- ", subsequent_indent="  "))
+
+
+def _print_updates(experiment: Experiment, site: Path) -> None:
+    """What the updates of this method hold, and what they show."""
+    name, console = experiment.method.name, formatting.stdout()
+    sends = next((p.facts.get("sends") for p in about("quorate.workers.methods") if p.name == name), None)
+    print_lines(console, f"The updates of {name}. {sends or 'The method does not say what they hold.'}", wrap=True)
+    for line in _exposure_of(experiment, site):
+        click.echo(textwrap.fill(line, console.width, initial_indent="- ", subsequent_indent="  "))
+
+
+def _exposure_of(experiment: Experiment, site: Path) -> Iterator[str]:
+    if privacy := experiment.privacy:
+        yield f"privacy per {privacy.unit} with epsilon {privacy.epsilon:g} limits what the model shows"
+        if privacy.noise_by == "server":
+            yield "the coordinator adds the noise, so it sees the updates, or with masks their sums, without noise"
+    elif experiment.method.name == "logistic":
+        yield from _exposure.of_sums(_training_images(site))
+    else:
+        yield "this run has no differential privacy, so its updates can reveal something about the images"
+
+
+def _training_images(site: Path) -> list[int]:
+    """Their number for each client, as a run would split them now; none if the images cannot be read."""
+    from quorate.workers.data.owners import read_owners  # noqa: PLC0415
+    from quorate.workers.execution.site import read_site  # noqa: PLC0415
+
+    try:
+        owners = read_owners(read_site(site).data, seed=0, cache=settings.read().cache, site="site")
+    except (ConfigError, DataError) as e:
+        print_error(f"warning: the images cannot be counted: {e}")
+        return []
+    return [len(owner.parts.train) for owner in owners.clients.values()]
 
 
 def _is_confirmed(sha256: str) -> bool:

@@ -1,0 +1,84 @@
+"""Before anything leaves, a site's owner learns what the sums of `logistic` show, with the site's own count."""
+
+import re
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+
+from quorate.orchestrator.cli import join
+from quorate.workers.governance import _exposure
+from quorate.workers.governance.approvals import Approvals, experiment_hash
+from tests.support.site_federation import command, site_in
+from tests.support.toys import experiment
+
+PAGE = Path(__file__).parents[2] / "docs/inner-blocks.md"
+TRUTHS = ("its label", "this site has 18 training images", "masks do not prevent", "privacy per image or patient")
+
+
+@pytest.fixture(autouse=True)
+def _at_the_site(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr("quorate.infra.logs.setup", lambda *_, **__: None)  # it would outlast the test
+    site_in(tmp_path)  # 3 classes of 10 images, of which 6 train
+
+
+def words(*typed):
+    said = command(*typed)
+    assert said.exit_code == 0, said.exception
+    return " ".join(said.stdout.split())
+
+
+def approval(**changes):
+    asked = experiment(sites=("north",), **changes)
+    Approvals(Path("private")).request("r", asked)
+    return words("approve", experiment_hash(asked), "--yes")
+
+
+def test_check_and_approve_say_it():
+    for told in (words("check", "site.yaml"), approval(method={"name": "logistic"})):
+        assert [truth for truth in TRUTHS if truth not in told] == []
+        assert re.search(r"whether (an image|it) was trained on", told)
+
+
+def test_join_says_it_before_the_invitation_is_used(monkeypatch, capsys):
+    monkeypatch.setattr(join.joining, "own_credentials", lambda _: None)
+    monkeypatch.setattr(join.joining, "check_connection", lambda _: None)
+    monkeypatch.setattr(join.joining, "accept", lambda _: capsys.readouterr().out)
+    told = join._accept(SimpleNamespace(site="north", role="site"), None)
+    assert [truth for truth in TRUTHS if truth not in told] == []
+
+
+def test_a_site_is_not_warned_of_what_cannot_happen(tmp_path):
+    private = approval(method={"name": "clipped_logistic"}, privacy={"epsilon": 3, "unit": "image"})
+    assert "a clipped sum" in private and "epsilon 3 limits" in private and "gave away" not in private
+    assert "can reveal something" in approval(method={"name": "fedavg"})
+    for policy, reason in (({"epsilon": 3}, "requires privacy per image"), ({"methods": ["gda"]}, "not allow")):
+        site_in(tmp_path, policy=policy)
+        assert reason in (told := words("check", "site.yaml")) and "gave away" not in told
+
+
+def test_approval_does_not_need_the_images(tmp_path):
+    (tmp_path / "images").rename(tmp_path / "unmounted")
+    assert "masks do not prevent" in approval(method={"name": "logistic"})
+
+
+@pytest.mark.parametrize(
+    ("counts", "told"),
+    [
+        ([1000], "nearly every image"),
+        ([1001], "sum of 2,000"),
+        ([2001], "sum of 5,000"),
+        ([90_000], "sum of 5,000"),
+        ([9000, 40], "smallest client of this site has 40 "),
+    ],
+)
+def test_the_figure_fits_the_count(counts, told):
+    assert told in next(_exposure.of_sums(counts))
+
+
+def test_the_figures_are_the_measured_ones():
+    rows = re.findall(r"(?m)^\| ([\d,]+) \| [\d.]+ \| [\d.]+ \| (\d+) % \| (\d+) % \|$", PAGE.read_text())
+    read = {int(images.replace(",", "")): sorted(map(int, shares)) for images, *shares in rows}
+    assert {n: shares[-1] for n, shares in read.items() if n > _exposure.CERTAIN_UP_TO} == _exposure.LABELS_READ
+    assert read[_exposure.CERTAIN_UP_TO][0] >= 95

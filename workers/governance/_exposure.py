@@ -1,0 +1,45 @@
+"""Tells the owner of a site what the sums of `logistic` show of its images, before any of them leave."""
+
+from collections.abc import Collection, Iterator
+
+from quorate.schemas.policy import Policy
+
+SHOWS = "show whether an image was trained on, and its label, to anybody who has the sums and that image"
+
+CERTAIN_UP_TO = 1000
+LABELS_READ = {2000: 95, 5000: 75}
+"""By the training images in a sum, the most labels in percent that `benchmarks.photos.membership` has read.
+
+docs/inner-blocks.md has the whole table.
+"""
+
+
+def of_policy(policy: Policy, counts: Collection[int]) -> Iterator[str]:
+    """The sentences for any run that this policy allows. counts: the training images of each client."""
+    yield f"the updates of the default method, logistic, are sums: they {SHOWS}"
+    if policy.epsilon:
+        yield f"this site's policy prevents that as far as its epsilon goes: it requires privacy per {policy.unit}"
+    elif policy.methods is not None and "logistic" not in policy.methods:
+        yield "this site's policy does not allow logistic, but no method hides its images without privacy"
+    else:
+        yield from of_sums(counts)
+
+
+def of_sums(counts: Collection[int]) -> Iterator[str]:
+    """How much the sums show, and what helps. counts: as above; empty if they are unknown."""
+    if counts:
+        who = "this site" if len(counts) == 1 else "the smallest client of this site"
+        yield f"{who} has {min(counts):,} training image{'s' * (min(counts) != 1)}; {_trial(min(counts))}"
+    yield "masks do not prevent that: they only add the images of other sites to the sum"
+    yield "privacy per image or patient prevents it as far as its epsilon goes; `policy: {epsilon: 3}` demands that"
+
+
+def _trial(count: int) -> str:
+    """The trial with the next larger sum, so that a site is not alarmed by the figure of a smaller one."""
+    if count <= CERTAIN_UP_TO:
+        return f"in a trial with SigLIP, sums of up to {CERTAIN_UP_TO:,} gave away nearly every image and label"
+    images = min((size for size in LABELS_READ if size >= count), default=max(LABELS_READ))
+    return (
+        f"the leak fades with more images, but does not end: in a trial with SigLIP, a sum of {images:,} gave away up "
+        f"to {LABELS_READ[images]} % of the labels, where guessing gets 25 %"
+    )
