@@ -1,0 +1,49 @@
+"""Proposes the experiment of a coordinator, who sees no images: a YAML text with comments."""
+
+import json
+from collections.abc import Sequence
+from pathlib import Path
+
+import yaml
+
+from quorate.infra.formats.yaml_files import Document
+from quorate.orchestrator.api import new_experiment
+from quorate.orchestrator.experiment.loader import parse_experiment
+from quorate.schemas.experiment import Experiment
+from quorate.workers.models._recommended import SIGLIP, pinned
+
+MASKS_FROM = 3
+"""Of a sum of two, each site could work out the other's update."""
+
+TEXT = """\
+# `quorate check` shows all other settings with their defaults.
+name: {name}
+sites: {sites}
+model:
+{model}
+  # classes: [CLASS, CLASS]  # then a site with another class cannot take part
+method: logistic  # others: quorate list method
+secure_aggregation: {masks}  # with masks the coordinator sees only sums over several sites
+# privacy: {{epsilon: 3, unit: image}}  # limits what the sums show of one image, at a cost in accuracy
+rounds:
+  versions: 20  # each round asks all sites
+{evaluate}"""
+
+
+def joint_experiment(name: str, sites: Sequence[str], backbone: str | None, *, masks: bool) -> tuple[str, Experiment]:
+    """The text and its experiment. backbone: a bundled one or one on the hub; by default that for photographs."""
+    text = TEXT.format(
+        name=json.dumps(name),
+        sites=json.dumps(list(sites)),
+        model=_model_text(backbone or SIGLIP),
+        masks=json.dumps(masks),
+        evaluate=new_experiment.PERSONAL,
+    )
+    return text, parse_experiment(Document(yaml.safe_load(text), name), Path())
+
+
+def _model_text(backbone: str) -> str:
+    if "/" not in backbone:
+        return f"  backbone: {backbone}"
+    chosen = f"{{name: {json.dumps(pinned(backbone))}, params: {{precision: auto}}}}"
+    return f"  backbone: {chosen}{new_experiment._INNER_BLOCKS}"

@@ -1,0 +1,68 @@
+"""`quorate init` without images: the coordinator's experiment for the sites that have joined."""
+
+import re
+from collections.abc import Iterator, Mapping
+from pathlib import Path
+
+import click
+
+from quorate.infra.access.key_folder import KeyFolder
+from quorate.infra.access.keyring import Member
+from quorate.infra.settings import Settings
+from quorate.orchestrator.api._joint_experiment import MASKS_FROM, joint_experiment
+from quorate.orchestrator.api.findings import Findings
+from quorate.orchestrator.api.new_experiment import run_name
+from quorate.orchestrator.cli.keys import keyed_settings
+from quorate.orchestrator.cli.site_checks import check_sites
+from quorate.orchestrator.formatting import counted, listed, plain, print_lines, stdout
+from quorate.schemas.errors import ConfigError
+from quorate.schemas.experiment import HUB_NAME, Experiment
+from quorate.schemas.validation_errors import shorten
+
+
+def write_experiment(target: Path, backbone: str | None) -> None:
+    """Write the experiment, and say what it does. backbone: instead of the one for photographs. Raises ConfigError."""
+    if backbone not in (None, "small", "tiny") and not re.fullmatch(HUB_NAME, str(backbone)):
+        hint = "write small for icons, or OWNER/NAME for a model on the Hugging Face hub"
+        raise ConfigError(f"--backbone {shorten(str(backbone))!r} is unknown", hint=hint)
+    environment = keyed_settings()
+    if environment is None:
+        hint = "name a folder or a table; only in the folder of `quorate up --public` can it be left out"
+        raise ConfigError("IMAGES is missing", hint=hint)
+    members = KeyFolder(Path(environment.keys)).sites()
+    joined = {name: member for name, member in members.items() if _has_joined(member)}
+    sites = [name for name, member in joined.items() if member.invited_as != "key-holder"]
+    if not sites:
+        raise ConfigError("no site has joined yet", hint="`quorate site list` shows who is invited")
+    no_masks = _why_no_masks(environment, joined, len(sites))
+    text, experiment = joint_experiment(run_name(target), sites, backbone, masks=not no_masks)
+    target.write_text(text, encoding="utf-8")
+    click.echo(plain(f"wrote {target} for {counted(len(sites), 'site')}: {listed(sites)}"))
+    left_out = [name for name, member in members.items() if name not in joined and member.invited_as != "key-holder"]
+    print_lines(stdout(), "\n".join(_notes(experiment, no_masks, left_out)), wrap=True)
+    click.echo(plain(f"next: quorate check {target}, then quorate submit {target}"))
+
+
+def _has_joined(member: Member) -> bool:
+    return not all(keys.is_invitation for keys in member.generations)
+
+
+def _why_no_masks(environment: Settings, joined: Mapping[str, Member], sites: int) -> str:
+    """Masks are worth their cost only with a key holder whom the coordinator does not control."""
+    holder = environment.key_holder.removeprefix("site:")
+    if holder == environment.key_holder or holder not in joined:
+        return "no invited key holder has joined"
+    return f"they need {MASKS_FROM} sites or more" if sites < MASKS_FROM else ""
+
+
+def _notes(experiment: Experiment, no_masks: str, left_out: list[str]) -> Iterator[str]:
+    if repo := experiment.model.backbone.params.get("repo"):
+        model = str(repo).partition("@")[0]
+        yield f"backbone {model}: each site downloads it, or needs a copy from `quorate weights`"
+    yield f"updates are not masked, because {no_masks}" if no_masks else "updates are masked"
+    yield "The sums show whether an image was trained on, and its label. The line `privacy` in the file limits that."
+    findings = Findings(quiet=True)
+    check_sites(experiment, findings)
+    yield from (f"warning: {warning}" for warning in findings.warnings)
+    if left_out:
+        yield f"warning: left out, because they have not joined yet: {listed(left_out)}"
