@@ -25,6 +25,7 @@ COMMANDS = {
     "check": "Check an experiment and its data, or a site.yaml, before a run.",
     "list": "List all plugins: methods, codecs, selectors and the others.",
     "runs": "List the runs in runs/ and in the store, with their state.",
+    "delete": "Delete a run from runs/ and the store, or at a site.",
     "report": "Report on a run, finished or not: text, JSON, HTML, TensorBoard.",
     "compare": "Compare runs, and sum up those that differ only in their seed.",
     "audit": "Check the history of a run: every update counted exactly once.",
