@@ -34,6 +34,7 @@ from quorate.workers.data.images import Images
 from quorate.workers.data.owners import Owners, owners_of, read_images
 from quorate.workers.data.part_names import part_named
 from quorate.workers.data.table_columns import COLUMNS
+from quorate.workers.models._recommended import pinned
 from quorate.workers.models.small import Small
 
 __all__ = ["Proposal", "propose", "propose_site", "run_name"]
@@ -105,7 +106,7 @@ def propose(images: Path, root: str, name: str, cache: Path, choices: Choices | 
         partition=_partition_text(data.partition),
         owners=f"{counted(in_flight, 'owner')}: {listed(list(owners.clients))} ({note})",
         hold_out=f"{_hold_out_text(data)}  # only tests on a domain, and never trains on it",
-        backbone=AUTO_PRECISION if backbone == PHOTOS else backbone,
+        backbone=AUTO_PRECISION.replace(PHOTOS, pinned()) if backbone == PHOTOS else backbone,
         reason=reason,
         fit=f"\n  fit: {fit}  # {why}" if fit else "",
         inner_blocks=_INNER_BLOCKS if backbone == PHOTOS and found.objective == "single_label" else "",

@@ -35,6 +35,7 @@ COMMANDS = {
     "serve": "Serve a model over HTTP, with a page to try it on.",
     "data": "Plot the data of an experiment, or draw example images.",
     "cache": "Show or prune the cached features and drawn images.",
+    "weights": "Copy the weights of a backbone, for a machine without internet.",
     "join": "Join a federation with an invitation, and work for it.",
     "worker": "Start a worker: for simulations, or for one site and its data.",
     "up": "Start a coordinator on this machine: servers, workers, Flower.",

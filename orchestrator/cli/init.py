@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 
 @click.command()
-@click.argument("images", type=FILE)
+@click.argument("images", type=FILE, required=False)
 @click.option("--to", type=FILE, metavar="FILE.yaml", help="The new file, instead of one called like IMAGES.")
 @click.option("--force", is_flag=True, help="Replace the file if it exists.")
 @click.option("--site", is_flag=True, help="Write site.yaml, for an owner who joins the runs of others.")
@@ -30,8 +30,9 @@ if TYPE_CHECKING:
 @click.option("--column", "columns", multiple=True, metavar="ROLE=NAME", help="A table's column: group=patient_id.")
 @click.option("--root", type=FILE, metavar="FOLDER", help="Where the images of a table are.")
 @click.option("--encoding", metavar="NAME", help="Of a table that is not UTF-8: cp1252.")
+@click.option("--backbone", metavar="NAME", help="Without IMAGES: small for icons, or OWNER/NAME instead of SigLIP.")
 def init(  # noqa: PLR0917
-    images: Path,
+    images: Path | None,
     to: Path | None,
     force: bool = False,
     site: bool = False,
@@ -40,9 +41,19 @@ def init(  # noqa: PLR0917
     columns: tuple[str, ...] = (),
     root: Path | None = None,
     encoding: str | None = None,
+    backbone: str | None = None,
 ) -> None:
-    """Write an experiment for IMAGES: a folder in any layout, or a table of labels."""
+    """Write an experiment for IMAGES: a folder in any layout, or a table of labels.
+
+    In the folder of a coordinator, leave out IMAGES: joint.yaml is then written for the sites that have joined.
+    """
+    if images is None and any((site, layout, exclude, columns, root, encoding)):
+        raise ConfigError("IMAGES is missing", hint="name a folder of images, or a table of labels")
+    if images is not None and backbone:
+        raise ConfigError("--backbone works only without IMAGES", hint="change model.backbone in the new file")
     print_starting(None)
+    if images is None:
+        return _for_sites(to or Path("joint.yaml"), backbone, force=force)
     from quorate.orchestrator.api.discovery.reading import Choices  # noqa: PLC0415
     from quorate.orchestrator.api.new_experiment import propose, propose_site, run_name  # noqa: PLC0415
 
@@ -60,6 +71,13 @@ def init(  # noqa: PLR0917
         raise last from None
     target.write_text(proposal.text, encoding="utf-8")
     _print(proposal, target, site=site)
+
+
+def _for_sites(target: Path, backbone: str | None, *, force: bool) -> None:
+    from quorate.orchestrator.cli._init_for_sites import write_experiment  # noqa: PLC0415
+
+    _check_target(target, force=force)
+    write_experiment(target, backbone)
 
 
 def _column(text: str) -> tuple[str, str | None]:

@@ -27,6 +27,7 @@ from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.experiment.preflight import needs_all_sites
 from quorate.orchestrator.experiment.privacy_rules import privacy_warnings
 from quorate.orchestrator.simulation.simulator import Simulator
+from quorate.orchestrator.storage import _lineage
 from quorate.orchestrator.storage.commits import Commits
 from quorate.orchestrator.storage.journal import Journal
 from quorate.orchestrator.storage.lease import Lease
@@ -254,7 +255,7 @@ class Startup:
         experiment, method = agreed.experiment, self.plan.method
         if differs := starting_model._why_another_model(state, adapter, experiment, method):
             facts["differs"] = differs
-        self.journal.record("continued", self.clock.now(), 0, **facts)
+        self.journal.record("continued", self.clock.now(), 0, **facts, ancestors=_lineage.recorded(path, adapter.facts))
         for reason in (
             *starting_model.warnings(adapter, experiment.seed, method, experiment.model.prompts),
             *starting_model._lost_inner_blocks(adapter, experiment, method),

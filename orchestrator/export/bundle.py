@@ -13,7 +13,7 @@ from quorate.infra.runtime import connect_blobs
 from quorate.orchestrator.export import _self_check, decoding_copy, model_card
 from quorate.orchestrator.export._open_model import model_at
 from quorate.orchestrator.export.client_model import has_personal_models, personal_adapters
-from quorate.orchestrator.storage import run_folder
+from quorate.orchestrator.storage import _lineage, run_folder
 from quorate.orchestrator.storage.journal import read_journal
 from quorate.orchestrator.storage.outages import warn_once
 from quorate.orchestrator.storage.run_folder import read_report
@@ -131,13 +131,14 @@ def export(
     are_stored = is_personal and not is_snapshot(events)
     clients = personal_adapters(adapter, events, connect_blobs(environment, warn_once)) if are_stored else {}
     _refuse_other_backbones(adapter, clients)
+    lineage = [run.model_dump(mode="json") for run in _lineage.lineage(report.run, adapter.facts.version, events)]
     with run_folder.atomic_folder(to) as part:
         if tag is None:
             _export.write(model.features.backbone, part / "backbone")
-        _write(part, adapter, model, load_arguments(tag, fit=fit))
+        _write(part, adapter, model, load_arguments(tag, fit=fit), lineage)
         for path, other in _other_models(adapter, clients).items():
             arguments = load_arguments(tag, "../" * len(path.parts), fit)
-            _write(part / path, other, attached(other, model.features, plugins), arguments)
+            _write(part / path, other, attached(other, model.features, plugins), arguments, lineage)
         card = model_card.CardData(
             _shown(adapter.facts), report, tuple(events), tag, size(adapter.tensors), is_personal, tuple(clients),
             model.module.cached, onnx_model.write(model, part / "model.onnx") if onnx else None,
@@ -173,13 +174,14 @@ def load_arguments(tag: tuple[str, str] | None, up: str = "", fit: Fit | None = 
     return f"{tag[0]!r}, pretrained={tag[1]!r}{mode}" if tag else f"""f"local-dir:{{here / '{up}backbone'}}\""""
 
 
-def _write(folder: Path, adapter: Adapter, model: Classifier, arguments: str) -> None:
+def _write(folder: Path, adapter: Adapter, model: Classifier, arguments: str, lineage: object) -> None:
     """Write one model: as a program, as tensors, and with load.py."""
     facts = _shown(adapter.facts)
     config = facts.model_dump(mode="json")
     config |= {"feature_size": model._image_features.backbone.dim, "logit_scale": model.features.scale()}
     config["inner_block_numbers"] = model._blocks
     config["preprocess"] = _export.preprocessing(model.features.backbone)
+    config["lineage"] = lineage
     folder.mkdir(parents=True, exist_ok=True)
     (folder / "adapter.pt2").write_bytes(model.program())
     (folder / run_folder.ADAPTER).write_bytes(adapter_file.serialise(facts, adapter.tensors))

@@ -9,7 +9,7 @@ from importlib.metadata import version
 from typing import Any
 
 from quorate import __version__
-from quorate.orchestrator.export import _card_privacy, _card_sections
+from quorate.orchestrator.export import _card_lineage, _card_privacy, _card_sections
 from quorate.orchestrator.export._card_audience import for_whom
 from quorate.orchestrator.export._card_privacy import (  # noqa: F401 - earlier releases had these names here
     BEFORE_0_4,
@@ -121,6 +121,7 @@ def write(card: CardData) -> str:
         *_head(card, len(evaluations.clients)),
         *_use(card),
         *_data(card, evaluations, scores),
+        *_card_lineage.section(card.events),
         *_accuracy(card, evaluations, scores),
         *_card_sections.sections(card.report, evaluations, card.facts.version),
         *_method(card),

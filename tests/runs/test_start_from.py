@@ -80,6 +80,7 @@ def test_version_0_is_the_model_of_the_earlier_run(folder: Path) -> None:
     assert {r.details.adapter_sha256 for r in results} == {first.details.adapter_sha256}
     assert results[0].accuracy == first.accuracy
     [event] = [e for e in read_journal(results[0].folder) if e.event == "continued"]
+    assert [(a["run"], a["version"]) for a in event.facts.pop("ancestors")] == [("first", 2)]
     assert event.facts == {"run": "first", "version": 2, "sha256": first.details.adapter_sha256}
     assert quorate.run(asked(start_from=results[0]), verbose=False).details.adapter_sha256 != event.facts["sha256"]
 

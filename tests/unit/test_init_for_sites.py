@@ -1,0 +1,87 @@
+"""`quorate init` without images writes the coordinator's experiment for the sites that have joined."""
+
+from pathlib import Path
+
+import pytest
+
+from quorate.infra.access.key_folder import KeyFolder
+from quorate.infra.sites.address import FILE, PublicAddress
+from quorate.orchestrator.experiment.loader import plan, read_experiment
+from tests.support.site_federation import command
+from tests.support.toys import paint
+
+REDIS = "redis://127.0.0.1:9/0"
+
+
+@pytest.fixture
+def keys(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("QUORATE_KEYS", "keys")
+    monkeypatch.setenv("QUORATE_KEY_HOLDER", "site:holder")
+    folder = KeyFolder(Path("keys"))
+    folder.init()
+    (folder.path / FILE).write_text(PublicAddress(address="localhost:8443").model_dump_json())
+    return folder
+
+
+def join(keys, *names, role="site"):
+    for name in names:
+        keys.invite(name, role, REDIS, REDIS)
+        keys.accept(name, keys.sites()[name].generations[-1], "a" * 64, "b" * 64)
+
+
+def written(*words, file="joint.yaml"):
+    said = command("init", *words)
+    assert said.exit_code == 0, said.exception
+    return plan(read_experiment(Path(file))).experiment, " ".join(said.stdout.split())
+
+
+def test_the_sites_get_the_model_and_the_evaluation_of_a_folder_of_photographs(keys):
+    paint(Path("photos"), per_class=5)
+    folder, _ = written("photos", file="photos.yaml")
+    join(keys, "south", "north")
+    keys.invite("late", "site", REDIS, REDIS)
+    joint, said = written()
+    assert joint.sites == ("north", "south") and "have not joined yet: late" in said and "its label" in said
+    assert (joint.model, joint.method, joint.evaluate) == (folder.model, folder.method, folder.evaluate)
+    assert joint.evaluate.personal and joint.model.inner_blocks and "@" in joint.model.backbone.params["repo"]
+    assert (joint.rounds.in_flight, joint.rounds.quorum, joint.rounds.floor) == (2, 2, 1)
+
+
+def test_masks_need_three_sites_and_a_key_holder_that_has_joined(keys):
+    join(keys, "north", "south", "1")
+    keys.invite("holder", "key-holder", REDIS, REDIS)
+    assert "no invited key holder has joined" in written()[1]
+    join(keys, "holder", role="key-holder")
+    joint, _ = written("--force", "--backbone", "small")
+    assert joint.secure_aggregation and joint.rounds.floor == 3 and joint.sites == ("1", "north", "south")
+    assert joint.model.backbone.name == "small" and not joint.model.inner_blocks
+    keys.remove("1")
+    two, said = written("--to", "may.yaml", file="may.yaml")
+    assert not two.secure_aggregation and two.name == "may" and "3 sites or more" in said
+
+
+def test_the_line_for_privacy_works_as_it_stands(keys):
+    join(keys, "north", "south")
+    written()
+    Path("joint.yaml").write_text(Path("joint.yaml").read_text().replace("# privacy:", "privacy:"))
+    assert plan(read_experiment(Path("joint.yaml"))).experiment.method.name == "clipped_logistic"
+
+
+@pytest.mark.parametrize(
+    ("words", "problem"),
+    [
+        ((), "no site has joined yet"),
+        (("--site",), "IMAGES is missing"),
+        (("--layout", "{class}/*"), "IMAGES is missing"),
+        (("--backbone", "smal"), "'smal' is unknown"),
+        (("keys", "--backbone", "small"), "only without IMAGES"),
+    ],
+)
+def test_a_mistake_writes_nothing(keys, words, problem):
+    assert problem in str(command("init", *words).exception) and not list(Path().glob("*.yaml"))
+
+
+def test_elsewhere_the_images_are_missing(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    assert "IMAGES is missing" in str(command("init").exception)
