@@ -1,0 +1,55 @@
+# The documentation as a site: `make site` builds it, and `mkdocs serve` shows it while you write.
+# scripts/docs_site.py makes the navigation from the table of pages in README.md.
+site_name: Quorate
+strict: true
+use_directory_urls: false
+hooks: [scripts/docs_site.py]
+watch: [README.md, CONTRIBUTING.md, CHANGELOG.md]
+
+validation:
+  omitted_files: warn
+  absolute_links: warn
+  unrecognized_links: warn
+  anchors: warn
+
+# Without web fonts and without repo_url, the pages load nothing from other hosts.
+theme:
+  name: material
+  font: false
+  features: [content.code.copy, navigation.footer, search.highlight, toc.follow]
+  palette:
+    - {media: "(prefers-color-scheme: light)", scheme: default}
+    - {media: "(prefers-color-scheme: dark)", scheme: slate}
+extra: {generator: false}
+extra_css: [images/site.css]
+
+markdown_extensions:
+  - attr_list
+  - mkdocs-click
+  - pymdownx.highlight
+  - pymdownx.superfences
+  - tables
+  - toc:
+      permalink: true
+      toc_depth: 3
+      slugify: !!python/object/apply:pymdownx.slugs.slugify {kwds: {case: lower}}  # the anchors of GitHub
+
+plugins:
+  - search: {separator: '[\s\-_,:()\[\]/]+|\.(?!\d)'}  # also finds secure_aggregation and rounds.floor by their words
+  - mkdocstrings:
+      handlers:
+        python:
+          paths: [.]
+          options:
+            docstring_style: null
+            extensions: [scripts/docstring_lists.py]
+            filters: ["!^_"]
+            heading_level: 3
+            members_order: source
+            separate_signature: true
+            show_bases: true
+            show_if_no_docstring: true
+            show_root_toc_entry: false
+            show_signature_annotations: true
+            show_source: false
+            show_symbol_type_heading: true

@@ -1,0 +1,37 @@
+"""How the Markdown files become a site. `make check` builds it, and fails for a link that is broken there."""
+
+import pytest
+import yaml
+
+from scripts import docs_site
+from scripts.docstring_lists import as_list
+
+
+@pytest.mark.parametrize(
+    ("source", "written", "shown"),
+    [
+        ("README.md", "[a](docs/data.md#names)", "[a](data.md#names)"),
+        ("docs/data.md", "[a](../README.md)", "[a](index.md)"),
+        ("docs/methods/gda.md", "[`a`](../../CHANGELOG.md)", "[`a`](../repository/CHANGELOG.md)"),
+        ("CONTRIBUTING.md", "[a](docs/glossary.md)", "[a](../glossary.md)"),
+        ("docs/data.md", '[a](../tests/a.py "name")', '[a](repository/tests/a.py.txt "name")'),
+        ("docs/data.md", "[a](../.ci/run)", "[a](repository/ci/run.txt)"),
+        ("README.md", "[a](#b) [c](https://example.org/d) `x[0](y)`\n```\nx[0](docs/y)\n```", None),
+    ],
+)
+def test_a_link_leads_to_the_place_in_the_site(source: str, written: str, shown: str | None) -> None:
+    assert docs_site.relinked(written, source) == (shown or written)
+
+
+def test_the_explanations_of_a_docstring_become_a_list() -> None:
+    text = "Do it. a: the first\none. b, c: others. Note: d.\n\nRaises E."
+    listed = "Do it.\n\n- `a`: the first one.\n- `b, c`: others. Note: d.\n\nRaises E."
+    assert (as_list(text, "abc"), as_list(text, [])) == (listed, text)
+
+
+def test_nothing_is_turned_on_that_loads_from_another_host() -> None:
+    """The theme would fetch fonts, the stars of a repository, and with `offline` or diagrams a script."""
+    config = yaml.load((docs_site.ROOT / "mkdocs.yml").read_text(), yaml.BaseLoader)
+    assert config["theme"]["font"] == "false"
+    assert not config.keys() & {"repo_url", "extra_javascript"} and "analytics" not in config["extra"]
+    assert "offline" not in config["plugins"] and "pymdownx.superfences" in config["markdown_extensions"]
