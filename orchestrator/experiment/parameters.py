@@ -53,7 +53,7 @@ def parameters_as_text(model: type[BaseModel]) -> str:
 def parameter_table(rows: Iterable[Parameter]) -> list[str]:
     """The lines of a Markdown table."""
     cells = [(f"`{p.name}`", f"`{p.default}`" if p.default else "", p.values, p.meaning) for p in rows]
-    lines = ["| | default | values | meaning |", "| --- | --- | --- | --- |"]
+    lines = ["| key | default | values | meaning |", "| --- | --- | --- | --- |"]
     return lines + [f"| {' | '.join(cell.replace('|', chr(92) + '|') for cell in row)} |" for row in cells]
 
 

@@ -18,6 +18,7 @@ from quorate.orchestrator.experiment import key_list, plugin_list
 from quorate.orchestrator.experiment.loader import parse_experiment, plan, read_experiment
 from quorate.orchestrator.experiment.parameters import parameters
 from quorate.orchestrator.experiment.plugin_list import FAMILIES
+from quorate.orchestrator.experiment.shipped import shipped_files
 from quorate.orchestrator.storage import run_folder
 from quorate.schemas.base import Choice
 from quorate.schemas.experiment import SiteData
@@ -25,7 +26,7 @@ from quorate.schemas.messages import ALL
 from quorate.schemas.validation_errors import parse
 from quorate.workers.method import Method, Update
 from quorate.workers.plugins import about, load, names, plugin_class
-from scripts import plugin_pages
+from scripts import plugin_pages, reference_pages
 from tests.support import embedded
 from tests.support.toys import client, experiment, paint, setting
 
@@ -96,15 +97,25 @@ def test_the_pages_of_the_plugins_are_up_to_date() -> None:
     assert {p.relative_to(docs).as_posix(): p.read_text() for p in found} == plugin_pages.pages(), "run: make docs"
 
 
+def test_the_references_of_site_yaml_and_report_json_are_up_to_date() -> None:
+    written = reference_pages.pages()
+    assert {path: read(f"docs/{path}") for path in written} == written, "run: make docs"
+
+
+@pytest.mark.parametrize("name", names(FAMILIES["method"]))
+def test_the_page_of_a_method_has_a_command_that_runs_this_method(name: str) -> None:
+    (block,) = blocks(read(f"docs/methods/{name}.md"), "sh")
+    _, _, example, *options = shlex.split(block)
+    assert plan(read_experiment(shipped_files()[example], options[1::2])).experiment.method.name == name
+
+
 @pytest.mark.parametrize("page", word_counts(), ids=lambda page: page.name)
 def test_no_page_has_more_than_3000_words(page: Path) -> None:
     assert word_counts()[page] <= 3000
 
 
 def test_the_page_of_the_experiment_file_is_up_to_date() -> None:
-    assert (ROOT / "docs/experiment.md").read_text() == key_list.as_markdown() + "\n", (
-        "run: quorate list experiment --markdown > docs/experiment.md"
-    )
+    assert (ROOT / "docs/experiment.md").read_text() == key_list.as_markdown() + "\n", "run: make docs"
 
 
 def test_every_key_and_every_parameter_of_a_plugin_has_a_meaning() -> None:
