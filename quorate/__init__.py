@@ -18,7 +18,7 @@ _FOLDER = os.path.dirname(__file__)
 if os.path.isfile(os.path.join(_FOLDER, "schemas")):  # a checkout on Windows, where git writes links as text files
     __path__.append(os.path.dirname(_FOLDER))
 
-__all__ = ["Comparison", "Progress", "Result", "__version__", "check", "compare", "init", "load", "run"]
+__all__ = ["Comparison", "Progress", "Result", "__version__", "check", "compare", "evaluate", "init", "load", "run"]
 __all__ += [
     "AggregationError", "BlobError", "Cancelled", "CodecError", "ConfigError", "DataError", "LeaseLost", "PluginError",
     "QuorateError", "QuorumError", "RunFailed", "SettingsError", "StoreError", "WorkerFault",
@@ -26,7 +26,7 @@ __all__ += [
 
 if TYPE_CHECKING:
     from quorate.orchestrator.api.comparison import Comparison
-    from quorate.orchestrator.api.functions import check, compare, init, load, run
+    from quorate.orchestrator.api.functions import check, compare, evaluate, init, load, run
     from quorate.orchestrator.api.progress import Progress
     from quorate.orchestrator.api.result import Result
     from quorate.schemas.errors import (

@@ -30,6 +30,8 @@ COMMANDS = {
     "compare": "Compare runs, and sum up those that differ only in their seed.",
     "audit": "Check the history of a run: every update counted exactly once.",
     "cancel": "Ask a run to stop. Its last version stays.",
+    "evaluate": "Score a model on labelled images, or compare two models.",
+    "review": "Find the images whose labels are probably wrong.",
     "predict": "Classify images with the result of a run.",
     "export": "Write the result of a run for open_clip, with a model card.",
     "serve": "Serve a model over HTTP, with a page to try it on.",
