@@ -3,6 +3,7 @@
 import os
 import sys
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from contextlib import ExitStack
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -27,7 +28,9 @@ from quorate.schemas.experiment import Experiment, Model
 from quorate.schemas.input_parsing import parse_input
 
 if TYPE_CHECKING:
+    from quorate.orchestrator.api._scoring.evaluation import Candidate
     from quorate.orchestrator.api.progress import Progress
+    from quorate.schemas._scored import Evaluation
 
 Source = str | Path | Mapping[str, Any] | Experiment
 """An experiment: a YAML file, the same as a dict, or an Experiment."""
@@ -152,6 +155,51 @@ def compare(runs: str | Path | Result | Iterable[str | Path | Result]) -> Compar
             )
     journals = {name: read_journal(folder) for name, folder in folders.items()}
     return Comparison(comparison.compare(journals), journals)
+
+
+@python_hints()
+def evaluate(
+    model: str | Path | Result,
+    images: str | Path,
+    *,
+    by: str | Sequence[str] = (),
+    against: str | Path | Result | None = None,
+    html: str | Path | None = None,
+    layout: str | Sequence[str] = (),
+    exclude: str | Sequence[str] = (),
+    columns: Mapping[str, str | int | None] | None = None,
+    root: str | Path | None = None,
+    encoding: str | None = None,
+) -> "Evaluation":
+    """Score a model on all images of a folder, a table, an experiment or a site.yaml, as `quorate evaluate` does.
+
+    model: a run, an export or an adapter file; or a result of `load`, which can choose a group, a client or a version.
+    by: columns to split the scores by: those of the table, `owner`, or DICOM tags.
+    against: a second model, to test the difference on the same images. html: a file for the page.
+    layout, exclude, columns, root, encoding: as in `init`. Raises ConfigError, DataError.
+    """
+    logs.set_up_library()
+    from quorate.orchestrator.api._scoring import evaluation  # noqa: PLC0415
+    from quorate.orchestrator.api.discovery.reading import Choices  # noqa: PLC0415
+    from quorate.workers.standard_settings import standard_settings  # noqa: PLC0415
+
+    choices = Choices.checked(layout, exclude, columns or {}, root, encoding)
+    site = model._site if isinstance(model, Result) else None
+    with standard_settings(), ExitStack() as stack:
+        models = [_candidate(named, stack) for named in (model, against) if named is not None]
+        found = evaluation.evaluate(models, Path(images), choices, [by] if isinstance(by, str) else by, site)
+    if html is not None:
+        evaluation.write_page(found, Path(html).expanduser())
+    return found
+
+
+def _candidate(model: str | Path | Result, stack: ExitStack) -> "Candidate":
+    from quorate.orchestrator.api._scoring.evaluation import Candidate  # noqa: PLC0415
+    from quorate.orchestrator.export._open_model import open_model  # noqa: PLC0415
+
+    if isinstance(model, Result):
+        return Candidate(model._opened, model._group)
+    return Candidate(stack.enter_context(open_model(Wanted(os.path.expanduser(model)))))
 
 
 def check(experiment: Source, **changes: Any) -> Findings:

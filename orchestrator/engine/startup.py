@@ -128,7 +128,7 @@ class Startup:
         if encodes_first(self.plan):  # a site encodes before it answers this task; the one in its queue is ignored
             later = [t.model_copy(update={"task_id": f"v0-invite-{t.site}"}) for t in later]
         self.missing = tuple(t.model_copy(update={"started_at": None, "sent": False}) for t in later)
-        clients = _training_clients(found.fitting)
+        clients = self._active_clients(found.fitting)
         if clients >= max(1, self.plan.experiment.rounds.floor):
             for site, reason in found.refused.items():
                 self.tasks.refuse(site, reason, self.journal, self.clock.now())
@@ -142,6 +142,8 @@ class Startup:
             silent = ", ".join(t.site or "the pool" for t in self.missing)
             raise RunFailed(f"run {self.run}: no answer from {silent}: {queues}",
                             hint="is a worker running, and does it serve that queue?")  # fmt: skip
+        if not clients and self.plan.experiment.evaluate.all_images:
+            raise RunFailed(f"run {self.run}: no client has images that the model has not learned from")
         if not clients:
             raise RunFailed(f"run {self.run}: no client has images to train on")
         return tuple(found.fitting)
@@ -155,14 +157,20 @@ class Startup:
 
     def _needs(self, descriptions: Collection[Description], absent: Collection[str]) -> bool:
         """Whether the run must wait for absent sites."""
-        lacking = self.plan.experiment.rounds.floor - _training_clients(self._present(descriptions, absent))
+        lacking = self.plan.experiment.rounds.floor - self._active_clients(self._present(descriptions, absent))
         return (lacking > 0 or needs_all_sites(self.plan)) and not self._is_doomed(descriptions, absent)
 
     def _is_doomed(self, descriptions: Collection[Description], absent: Collection[str]) -> bool:
         """Whether sites have dropped out, and the floor is out of reach even if each absent one brings a client."""
         experiment, present = self.plan.experiment, self._present(descriptions, absent)
         has_lost_sites = len(present) + len(absent) < len(experiment.sites or ())
-        return has_lost_sites and _training_clients(present) + len(absent) < experiment.rounds.floor
+        return has_lost_sites and self._active_clients(present) + len(absent) < experiment.rounds.floor
+
+    def _active_clients(self, descriptions: Iterable[Description]) -> int:
+        """How many clients have images to train on; in a run that only scores a model, images to test on."""
+        only_scores = self.plan.experiment.evaluate.all_images
+        splits = (split for d in descriptions for split in d.clients.values())
+        return sum((split.test if only_scores else split.train) > 0 for split in splits)
 
     def _present(self, descriptions: Iterable[Description], absent: Collection[str]) -> list[Description]:
         return [d for d in descriptions if d.site not in absent and d.site not in self.tasks.refused]
@@ -175,7 +183,7 @@ class Startup:
         experiment = self.plan.experiment
         agree = len(descriptions) > 1 and len({classes_of([d]) for d in descriptions}) == 1
         knows_classes = agree or experiment.model.classes is not None or not FEWEST_CLASSES[experiment.objective]
-        has_quorum = _training_clients(descriptions) >= experiment.rounds.quorum
+        has_quorum = self._active_clients(descriptions) >= experiment.rounds.quorum
         return has_quorum and knows_classes and not needs_all_sites(self.plan)
 
     def agree(self, descriptions: tuple[Description, ...]) -> Setting:
@@ -324,7 +332,3 @@ class Startup:
     def _task(self, kind: str, site: str | None) -> OpenTask:
         facts = {"task_id": f"v0-{kind}-{site or 'pool'}", "kind": kind, "site": site, "asked_at": self.clock.now()}
         return OpenTask.model_validate({**facts, "base": 0, "clients": ()})
-
-
-def _training_clients(descriptions: Iterable[Description]) -> int:
-    return sum(split.train > 0 for d in descriptions for split in d.clients.values())

@@ -9,6 +9,7 @@ from quorate.schemas.base import canonical, digest
 from quorate.schemas.errors import ConfigError, Refused
 from quorate.schemas.experiment import Setting
 from quorate.schemas.splits import EarlierRun, SplitChanges, SplitRecord
+from quorate.workers.data._scoring_split import ScoringSplitter
 from quorate.workers.data.image_contents import ImageTracker, with_contents
 from quorate.workers.data.image_copies import with_copies
 from quorate.workers.data.image_list_cache import FileId, ImageListCache
@@ -38,7 +39,8 @@ class RunData:
         if site and independent and setting.earlier:
             raise Refused("privacy per image or group does not cover an earlier split", hint="leave out start_from")
         secret = int.from_bytes(site_secret(site.data.private)) if site and independent else 0
-        self._splitter = Splitter(data, setting.experiment.seed, site.name if site else None, independent, secret)
+        splitter = ScoringSplitter if setting.experiment.evaluate.all_images else Splitter
+        self._splitter = splitter(data, setting.experiment.seed, site.name if site else None, independent, secret)
         self._records = SiteRecords(site.data.private) if site else None
         self._lists = ImageListCache(cache / "listings")
         self.key = self._key(f"{run} per {privacy.unit}" if privacy and independent else run, setting.experiment.seed)

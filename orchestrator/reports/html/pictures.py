@@ -2,8 +2,8 @@
 
 import base64
 import io
-from collections.abc import Collection, Sequence
-from dataclasses import dataclass
+from collections.abc import Collection, Iterator, Sequence
+from dataclasses import dataclass, replace
 from pathlib import Path
 from random import Random
 from typing import TYPE_CHECKING
@@ -22,6 +22,9 @@ if TYPE_CHECKING:
 
 COUNT, SIDE = 16, 192
 """Pictures on a page, and their longer side in pixels at most."""
+
+_SEARCHED = 500
+"""Labelled images among which mistakes are looked for. Those of a folder may have to be encoded first."""
 
 Labelled = tuple[Path, str]
 """An image file and its class; empty if that is unknown."""
@@ -74,22 +77,34 @@ def of_folder(folder: Path, classes: Sequence[str]) -> list[Labelled]:
 
 
 def classified(images: Sequence[Labelled], model: "Classifier") -> list[Picture]:
-    """A random sample of the images, the same each time, with their predictions. Raises DataError, ConfigError."""
-    from quorate.workers.inference.classifier import Unreadable  # noqa: PLC0415
+    """The surest mistakes, up to half of the pictures, and then a random sample; the same each time.
 
+    Raises DataError, ConfigError.
+    """
     if model.facts.objective == "captions":
         raise ConfigError("a run on captions has no classes to show with pictures", hint="leave out the pictures")
+    shuffled = Random(0).sample(images, len(images))
+    searched = [image for i, image in enumerate(shuffled[:_SEARCHED]) if i < COUNT or image[1]]
+    found = dict(enumerate(_predicted(searched, model)))
+    wrong = [i for i, picture in found.items() if picture.label and not picture.is_right]
+    worst = sorted(wrong, key=lambda i: -found[i].probability)[: COUNT // 2]
+    shown = [*worst, *(i for i in found if i not in worst)][:COUNT]
+    return [replace(found[i], jpeg=_thumbnail(searched[i][0])) for i in shown]
+
+
+def _predicted(images: Sequence[Labelled], model: "Classifier") -> Iterator[Picture]:
+    """The predictions, still without thumbnails. Raises DataError."""
+    from quorate.workers.inference.classifier import Unreadable  # noqa: PLC0415
+
     whose = model.facts.client or model.facts.group
     name = f"version {model.facts.version} of " + (f"the model of {whose}" if whose else "the shared model")
-    sample, pictures = Random(0).sample(images, min(COUNT, len(images))), []
-    for (path, label), found in zip(sample, model.classify([path for path, _ in sample]), strict=True):
+    for (_, label), found in zip(images, model.classify([path for path, _ in images]), strict=True):
         if isinstance(found, Unreadable):
             raise DataError(found.why)
         predicted, probability = model.facts.classes[int(found.argmax())], found.max()
         if model.facts.objective == "multi_label":  # the probability of exactly these labels
             predicted, probability = _joined(model.labels(found.tolist())), found.maximum(1 - found).prod()
-        pictures.append(Picture(_thumbnail(path), label, predicted, float(probability), name))
-    return pictures
+        yield Picture("", label, predicted, float(probability), name)
 
 
 def _joined(labels: Sequence[str]) -> str:
@@ -102,3 +117,11 @@ def _thumbnail(path: Path) -> str:
     image.info.clear()
     image.save(file, "JPEG", quality=90)
     return base64.b64encode(file.getvalue()).decode()
+
+
+def _thumbnail_or_none(path: Path) -> str | None:
+    """For a page that is worth writing even if a file has gone since it was classified."""
+    try:
+        return _thumbnail(path)
+    except (OSError, ValueError):
+        return None

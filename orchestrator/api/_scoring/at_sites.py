@@ -1,0 +1,99 @@
+"""An evaluation at sites is a run that starts from the model and has no rounds. So all rules of a site apply to it."""
+
+from collections.abc import Collection, Iterable, Sequence
+from pathlib import Path
+
+from quorate.infra.formats.yaml_files import Document
+from quorate.orchestrator.api._scoring.intervals import auc_interval
+from quorate.orchestrator.experiment import loader, starting_model
+from quorate.orchestrator.experiment.privacy_rules import MAX_IN_FLIGHT
+from quorate.orchestrator.reports.confidence_intervals import _grouped_wilson
+from quorate.schemas._scored import Accuracy, Estimate, EvaluationAtSites, ScoresOfClass
+from quorate.schemas.class_scores import ClassScores, Predictions, _totals, _units
+from quorate.schemas.errors import PluginError
+from quorate.schemas.evaluations import Evaluations
+from quorate.schemas.experiment import Experiment
+from quorate.schemas.names import assigned
+from quorate.schemas.report import Report
+from quorate.schemas.run_records import Event
+from quorate.schemas.validation_errors import shorten
+
+
+def experiment_for(
+    model: str, sites: Sequence[str], *, for_visitors: bool = False, plugins: Collection[str] = (),
+    overrides: Iterable[str] = (),
+) -> Experiment:  # fmt: skip
+    """The experiment that asks these sites to score a model. It waits for all, and ends with those that take part.
+
+    for_visitors: take the model without inner blocks. overrides: as for `--set`. Raises ConfigError, PluginError.
+    """
+    file = starting_model.find(model, Path.cwd())
+    facts = starting_model.read(file).facts
+    for name in (facts.method.name, facts.backbone.name):  # a name in a file must not import code
+        if ":" in name and name not in plugins:
+            message = f"the adapter needs {shorten(name)}, which is not part of Quorate"
+            raise PluginError(message, hint=f"if you trust it: --plugin {shorten(name)}")
+    values = facts.model_dump(mode="json", include={"method", "objective", "seed"}) | {
+        "name": f"{facts.run[:40]}-evaluation",
+        "sites": list(dict.fromkeys(sites)),
+        "start_from": str(file),
+        "model": {
+            "backbone": facts.backbone.model_dump(mode="json"),
+            "classes": list(facts.classes) or None,
+            "inner_blocks": facts.inner_blocks and not for_visitors,
+        },
+        "rounds": {"versions": 0, "in_flight": MAX_IN_FLIGHT, "quorum": MAX_IN_FLIGHT, "floor": 1},
+        "evaluate": {"all_images": True, "alone": False},
+    }
+    document = Document(values, "the evaluation")
+    for override in overrides:
+        loader._override(document, override)
+    return loader.parse_experiment(document, Path.cwd())
+
+
+def scores_of(report: Report, events: Sequence[Event]) -> EvaluationAtSites:
+    """What the sites have reported in such a run."""
+    known = Evaluations(events)
+    counts = {
+        owner: (accuracy * known.examples[owner], known.examples[owner], known.grouped_pairs(0, owner))
+        for owner, accuracy in sorted(known.known_at(0).items())
+        if known.examples.get(owner, 0) >= 1
+    }
+    predictions = {owner: own for owner, own in known.predictions.get(0, {}).items() if owner in known.clients}
+    pairs = sum(known.grouped_pairs(0, owner) for owner in predictions)
+    sites = {site: site for site in known.experiment.get("sites", ())}
+    return EvaluationAtSites(
+        run=report.run,
+        total=_accuracy(*map(sum, zip(*counts.values(), strict=True))) if counts else None,
+        owners={owner: _accuracy(*own) for owner, own in counts.items()},
+        classes=[_of_class(c, place, list(predictions.values()), pairs) for place, c in enumerate(report.classes)],
+        without_scores=sorted(sites.keys() - {assigned(sites, owner) for owner in counts}),
+        warnings=report.warnings,
+    )
+
+
+def _accuracy(right: float, images: float, pairs: float) -> Accuracy:
+    return Accuracy(images=round(images), accuracy=_share(right, images, pairs))
+
+
+def _of_class(scores: ClassScores, place: int, predictions: Sequence[Predictions], pairs: float) -> ScoresOfClass:
+    """pairs: of images in one group. Where sites do not say how many of them a score rests on, all may count."""
+    images, taken, right = (counts[place] for counts in _totals(predictions))
+    others, other_pairs = sum(own.total for own in predictions) - images, pairs - scores.grouped_pairs
+    sizes = _units(images, scores.grouped_pairs), _units(others, other_pairs)
+    return ScoresOfClass(
+        name=scores.name,
+        images=images,
+        sensitivity=_share(right, images, scores.grouped_pairs),
+        specificity=_share(others - (taken - right), others, other_pairs),
+        precision=_share(right, taken, pairs),
+        auc=auc_interval(scores.auc, *sizes) if scores.auc is not None and all(sizes) else None,
+    )
+
+
+def _share(hits: float, images: float, pairs: float) -> Estimate | None:
+    if images <= 0:
+        return None
+    value = min(1.0, max(0.0, hits / images))  # the counts come from workers
+    low, high = _grouped_wilson(value, images, pairs)
+    return Estimate(value=value, low=low, high=high)

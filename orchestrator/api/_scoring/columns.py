@@ -1,0 +1,117 @@
+"""The value of each image for `--by`: from a column of its table, from its folders, or from a DICOM tag."""
+
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from importlib.util import find_spec
+from math import isfinite
+from pathlib import Path
+
+import numpy as np
+
+from quorate.orchestrator.api._scoring.labelled import Labelled
+from quorate.orchestrator.formatting import listed
+from quorate.schemas.errors import ConfigError, DataError
+from quorate.schemas.names import normalise_name, reading
+from quorate.schemas.validation_errors import shorten
+from quorate.workers.data.image_tables import MISSING, index_images
+from quorate.workers.data.layouts import matching_files
+from quorate.workers.data.owners import owners_of
+from quorate.workers.data.table_columns import open_image_table, plain
+from quorate.workers.data.table_paths import TableFiles
+from quorate.workers.datasets.csv import Csv
+from quorate.workers.pixels._dicom_tags import tag_of
+
+EMPTY = "(empty)"
+MOST_NUMBERS, MOST_VALUES = 12, 200
+"""A column with more different numbers is cut at its quartiles. One with more different texts is refused."""
+
+Column = Mapping[Path, str]
+
+
+def split_by(name: str, labelled: Labelled) -> dict[str, list[int]]:
+    """The images that have each value of a column, with the values in order. Raises ConfigError, DataError."""
+    texts = ["" if text in MISSING else normalise_name(text) for text in _texts(name, labelled)]
+    spelled = {reading(text): text for text in sorted(set(texts), reverse=True)}
+    names = _number_names(set(texts) - {""}) or {text: spelled[reading(text)] for text in sorted(texts, key=reading)}
+    if len(set(names.values())) > MOST_NUMBERS and (quarters := _quarters(texts)):
+        names = quarters
+    found: dict[str, list[int]] = {value or EMPTY: [] for text, value in names.items() if text}
+    for place, text in enumerate(texts):
+        found.setdefault(names.get(text) or EMPTY, []).append(place)
+    if len(found) > MOST_VALUES:
+        message = f"the column {shorten(name)!r} has {len(found):,} different values"
+        raise ConfigError(message, hint=f"take one with {MOST_VALUES} at most")
+    return found
+
+
+def _texts(name: str, labelled: Labelled) -> Sequence[str]:
+    paths = labelled.images.paths
+    table = _table_columns(Csv.Params.model_validate(labelled.data.params)) if labelled.data.name == "csv" else {}
+    if (column := table.get(plain(name))) is not None:
+        return [column.get(path, "") for path in paths]
+    own = _own_columns(labelled)
+    if plain(name) == "owner":
+        return _owners(labelled)
+    if plain(name) in own:
+        return own[plain(name)]
+    if find_spec("pydicom") and any(tags := [tag_of(path, name) for path in paths]):
+        return tags
+    hint = f"there are {listed(list(dict.fromkeys([*table, 'owner', *own])))}, and DICOM tags such as PatientSex"
+    raise ConfigError(f"the images have no column {shorten(name)!r}", hint=hint)
+
+
+def _own_columns(labelled: Labelled) -> dict[str, Sequence[str]]:
+    images = labelled.images
+    found = {"domain": images.domains, "split": images.parts, "group": images.groups}
+    return {name: values for name, values in found.items() if values}
+
+
+def _owners(labelled: Labelled) -> Sequence[str]:
+    """As the data name them, or as the partition of an experiment divides the images, or else the domains."""
+    images = labelled.images
+    if images.clients or not (labelled.experiment and labelled.data.partition):
+        return images.clients or images.domains
+    owners = owners_of(images, labelled.data, seed=labelled.experiment.seed)
+    names = {path: name for name, owner in (owners.clients | owners.held_out).items() for path in owner.images.paths}
+    return [names.get(path, "") for path in images.paths]
+
+
+def _table_columns(params: Csv.Params) -> dict[str, Column]:
+    """All columns of the tables, by their plain names. Of several rows of one image, the first counts."""
+    index = index_images(params.root, params.layout, params.exclude) if params.root else None
+    columns: dict[str, dict[Path, str]] = {}
+    for file, fields in matching_files(params.file).items():
+        table = open_image_table(file, params.columns, params.encoding, params.label_columns, header=params.header)
+        files, rows = TableFiles(file, fields, index), table.text.rows(table.text.top)
+        header = list(map(plain, next(rows)[1])) if table.has_header else [str(i + 1) for i in range(table.width)]
+        for _, cells in rows:
+            with suppress(DataError):  # such a row has given no image
+                path = files.find(cells[table.places["path"]], "")[0]
+                for name, cell in zip(header, cells, strict=False):
+                    columns.setdefault(name, {}).setdefault(path, cell)
+    return {name: column for name, column in columns.items() if name}
+
+
+def _number(text: str) -> float | None:
+    try:
+        number = float(text.replace(",", ".") if text.count(",") == 1 and text[-4:-3] != "," else text)
+    except ValueError:
+        return None
+    return number if isfinite(number) else None
+
+
+def _number_names(texts: set[str]) -> dict[str, str]:
+    """If all texts are numbers, each as its own name, in the order of their size; else empty."""
+    numbers = {text: number for text in texts if (number := _number(text)) is not None}
+    return {text: text for text in sorted(numbers, key=numbers.__getitem__)} if len(numbers) == len(texts) else {}
+
+
+def _quarters(texts: Sequence[str]) -> dict[str, str]:
+    """If all texts are numbers, the range of the quarter of the images that each falls in; else empty."""
+    ordered = list(_number_names(set(texts) - {""}))
+    if not ordered:
+        return {}
+    ranks = {text: rank for rank, text in enumerate(ordered)}
+    ends = np.quantile([ranks[text] for text in texts if text], [0.25, 0.5, 0.75], method="lower")
+    parts = [part for part in np.split(np.array(ordered), np.unique(ends) + 1) if len(part)]
+    return {str(text): f"{part[0]} to {part[-1]}" if len(part) > 1 else str(text) for part in parts for text in part}

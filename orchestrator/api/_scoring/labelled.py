@@ -1,0 +1,133 @@
+"""Reads the labelled images that a command names: a folder, a table, an experiment or a site's file."""
+
+import os
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+import numpy as np
+
+from quorate.infra.formats.yaml_files import read_mapping
+from quorate.orchestrator.api.discovery.reading import Choices
+from quorate.orchestrator.api.discovery.search import search
+from quorate.orchestrator.api.new_experiment import _read_first
+from quorate.orchestrator.experiment.loader import read_experiment
+from quorate.schemas.errors import ConfigError, DataError
+from quorate.schemas.experiment import Data, Experiment, SiteData
+from quorate.schemas.names import matching_name, separator_variants
+from quorate.workers.data.file_tree import list_files
+from quorate.workers.data.group_split import units_of
+from quorate.workers.data.image_copies import with_copies
+from quorate.workers.data.images import NO_DOMAIN, Images, Indices, ListedImage, build_images, why_unreadable
+from quorate.workers.data.owners import read_images
+from quorate.workers.data.patients import with_patients
+from quorate.workers.execution.site import read_site
+
+
+@dataclass(frozen=True)
+class Labelled:
+    """All images of a data set, whatever their split, with their copies.
+
+    data: says how they were read. experiment, site: the file that names them, if there is one.
+    notes: sentences on how they were read. unreadable: why files were left out.
+    """
+
+    images: Images
+    data: Data
+    experiment: Experiment | None = None
+    site: SiteData | None = None
+    notes: tuple[str, ...] = ()
+    unreadable: tuple[str, ...] = ()
+
+    @property
+    def units(self) -> Indices:
+        """For each image a number that it shares with its group and its copies."""
+        return np.unique(units_of(self.images), return_inverse=True)[1].astype(np.int64)
+
+    @property
+    def labels(self) -> Sequence[tuple[str, ...]]:
+        """The labels of each image."""
+        images = self.images
+        return images.texts or [(images.classes[label],) for label in images.labels.tolist()]
+
+    def without(self, reasons: Mapping[int, str]) -> "Labelled":
+        """Without the images that cannot be read. reasons: by their places. Raises DataError if none is left."""
+        kept = np.setdiff1d(np.arange(len(self.images)), list(reasons))
+        if not len(kept):
+            raise DataError(f"none of the {len(reasons):,} images can be read: {reasons[0]}")
+        images = replace(self.images.take(kept), splits=self.images.splits)
+        return replace(self, images=images, unreadable=(*self.unreadable, *reasons.values()))
+
+
+def read_labelled(source: Path, choices: Choices, cache: Path, known: Sequence[str] = ()) -> Labelled:
+    """The images of a source. known: the classes of a model, which help to read a folder with a single class.
+
+    Raises ConfigError, DataError.
+    """
+    source = Path(os.path.abspath(source.expanduser()))
+    is_file = source.suffix.lower() in (".yaml", ".yml") and not source.is_dir()
+    found = _of_file(source, choices, cache) if is_file else _discovered(source, choices, cache, known)
+    images = found.images
+    if images.objective == "captions":
+        raise DataError(f"the images of {source} have captions", hint="this command needs images with classes")
+    return replace(
+        found,
+        images=with_copies(images, cache),
+        notes=(*found.notes, *images.warnings),
+        unreadable=tuple(map(why_unreadable, images.skipped)),
+    )
+
+
+def model_names(names: Iterable[str], known: Sequence[str]) -> dict[str, str]:
+    """For each name that a model knows, its spelling there: `Oak_Tree` finds `oak tree`."""
+    names = set(names)
+    variants = {name: same for same in separator_variants([*names, *known]) for name in same}
+    found = {
+        name: matching_name(name, known) or next((other for other in variants.get(name, ()) if other in known), None)
+        for name in names
+    }
+    return {name: match for name, match in found.items() if match}
+
+
+def _of_file(file: Path, choices: Choices, cache: Path) -> Labelled:
+    if choices != Choices():
+        raise ConfigError(f"{file.name} says how its images are read", hint="leave out the options that say so too")
+    if "method" not in read_mapping(file):
+        site = read_site(file)
+        return Labelled(read_images(site.data, cache), site.data, site=site)
+    experiment = read_experiment(file)
+    if experiment.data is None:
+        hint = "each owner runs this command with its site.yaml; `quorate evaluate MODEL --at SITE` asks for scores"
+        raise ConfigError(f"the images of {file.name} stay at its sites", hint=hint)
+    return Labelled(read_images(experiment.data, cache), experiment.data, experiment)
+
+
+def _discovered(source: Path, choices: Choices, cache: Path, known: Sequence[str]) -> Labelled:
+    """The images as `quorate init` reads them, unless that finds no class of the model and a folder is named as one."""
+    try:
+        readings, data, images = _read_first(search(source, choices, cache), cache)
+    except DataError:
+        if single := _of_one_class(source, choices, known):
+            return single
+        raise
+    if not model_names(images.classes, known) and (single := _of_one_class(source, choices, known)):
+        return single
+    left_out = [note for note in images.notes if note.startswith("left out") and "(not images)" not in note]
+    return Labelled(images, data, notes=(*readings[0].notes, *left_out))
+
+
+def _of_one_class(source: Path, choices: Choices, known: Sequence[str]) -> Labelled | None:
+    """The images below folders with the name of one known class. A folder above that is a domain, one below a group."""
+    if not (known and source.is_dir()) or choices.layout or choices.columns:
+        return None
+    folders = {path: (source.name, *path.split("/")[:-1]) for path in list_files(source, choices.exclude).images}
+    classes, listed = model_names((name for names in folders.values() for name in names), known), []
+    for path, names in folders.items():
+        place = max((i for i, name in enumerate(names) if name in classes), default=None)
+        if place is None:
+            return None
+        domain, group = names[1] if place > 1 else NO_DOMAIN, "".join(names[place + 1 : place + 2])
+        listed.append(ListedImage(domain, classes[names[place]], source / path, group=group))
+    if len({image.label for image in listed}) != 1:
+        return None
+    return Labelled(with_patients(build_images(listed)), Data(params={"root": source}))

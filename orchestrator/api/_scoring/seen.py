@@ -1,0 +1,19 @@
+"""Finds the record of a run's split, which knows by their contents the images that its model has learned from."""
+
+from pathlib import Path
+
+from quorate.orchestrator.api._scoring.labelled import Labelled
+from quorate.orchestrator.experiment.starting_model import _split_of
+from quorate.orchestrator.export._open_model import Opened
+from quorate.orchestrator.storage.run_folder import ADAPTER
+from quorate.schemas.splits import SplitRecord
+from quorate.workers.data.run_split import SiteRecords
+from quorate.workers.governance.site_file import site_here
+
+
+def record_of(opened: Opened, labelled: Labelled, site_file: Path | None) -> SplitRecord | None:
+    """The record in the folder of the model's run, or else that of the site here. Raises ConfigError."""
+    if record := _split_of(opened.adapter, opened.folder / ADAPTER):
+        return record
+    site = labelled.site or site_here(site_file)
+    return SiteRecords(site.private).read(opened.adapter.facts.run) if site else None

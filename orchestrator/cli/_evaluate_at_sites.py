@@ -1,0 +1,78 @@
+"""`quorate evaluate --at SITE`: starts the run that asks the sites, follows it, and prints its scores."""
+
+import sys
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import Any
+
+import click
+from rich.console import Console
+
+from quorate.orchestrator import formatting
+from quorate.orchestrator.api import launcher
+from quorate.orchestrator.api._scoring.at_sites import experiment_for, scores_of
+from quorate.orchestrator.api.findings import Findings
+from quorate.orchestrator.api.result import Result
+from quorate.orchestrator.cli.site_checks import check_sites
+from quorate.orchestrator.cli.watch import _follow
+from quorate.orchestrator.reports._evaluation_text import print_at_sites
+from quorate.orchestrator.service import submission
+from quorate.orchestrator.service.follower import Follower
+from quorate.orchestrator.service.spool import Spool
+from quorate.orchestrator.storage import run_folder
+from quorate.orchestrator.storage.journal import read_journal
+from quorate.schemas.errors import ConfigError, RunFailed
+from quorate.schemas.experiment import Experiment
+from quorate.schemas.messages import VISITORS
+
+
+def ask_sites(
+    model: Path, sites: Sequence[str], overrides: Sequence[str], choice: Mapping[str, Any], page: Path | None, *,
+    as_json: bool,
+) -> bool:  # fmt: skip
+    """Whether all sites have sent scores. choice: the options of MODEL. Raises ConfigError, RunFailed."""
+    if choice["group"] not in (None, VISITORS):
+        raise ConfigError(f"with --at, --group can only be {VISITORS}")
+    experiment = experiment_for(
+        _named(model, choice), sites, for_visitors=bool(choice["group"]), plugins=choice["plugins"], overrides=overrides
+    )
+    if experiment.model.inner_blocks:
+        formatting.print_error("this model is for the owners that trained it; for another site, add --group visitors")
+    result = Result(_run(experiment, quiet=as_json))
+    if result.details.status != "finished":
+        raise RunFailed(result.details.reason or f"run {result.name} was {result.details.status}")
+    found = scores_of(result.details, read_journal(result.folder))
+    if as_json:
+        click.echo(found.model_dump_json(indent=2))
+    else:
+        print_at_sites(found, formatting.stdout())
+    if page:
+        click.echo(f"wrote {formatting.path_text(result.report(page))}", err=as_json)
+    return not found.without_scores
+
+
+def _named(model: Path, choice: Mapping[str, Any]) -> str:
+    """The model as `start_from` names it."""
+    if choice["version"] is None:
+        return str(run_folder.find_best(model).absolute() if choice["best"] else model)
+    if choice["best"]:
+        raise ConfigError("give either a version or --best")
+    return f"{model.name}@{choice['version']}"
+
+
+def _run(experiment: Experiment, *, quiet: bool) -> Path:
+    """The folder of the ended run. The service of this folder runs it if there is one, and else this process."""
+    spool = Spool()
+    if (service := spool.service()) is None:
+        try:
+            return launcher.launch(experiment, name=None, quiet=quiet)[1]
+        except launcher.Interrupted as e:
+            formatting.print_error(f"interrupted; continue with: quorate run --resume {e.run}")
+            sys.exit(130)
+    plan, findings = submission.checked(experiment, service), Findings(quiet=True)
+    check_sites(experiment, findings)
+    if findings.problems:
+        raise findings.problems[0]
+    job, _ = submission.submit(spool, plan, None)
+    _follow(Follower(spool, job, Console(stderr=True, quiet=quiet, force_jupyter=False), verbose=False))
+    return run_folder.FOLDER / job.name

@@ -1,0 +1,107 @@
+"""`quorate evaluate`: the scores of a model on labelled images, on this machine or at sites."""
+
+import sys
+from contextlib import ExitStack
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+import click
+
+from quorate.infra import logs
+from quorate.orchestrator import formatting
+from quorate.orchestrator.api.starting_message import print_starting
+from quorate.orchestrator.cli._reading_options import READING, take_choices
+from quorate.orchestrator.cli.options import FILE, JSON, SiteName
+from quorate.orchestrator.cli.result_options import MODEL, _opened_model
+from quorate.orchestrator.formatting import print_error
+from quorate.orchestrator.reports._evaluation_text import print_evaluation
+from quorate.schemas.errors import ConfigError
+
+if TYPE_CHECKING:
+    from quorate.schemas._scored import Evaluation
+
+_MOST_NAMED = 10
+"""How many unreadable files are named. With --json all are."""
+
+_AT_SITES = {"model", "sites", "overrides", "html", "as_json", "best", "version", "group", "plugins"}
+"""The parameters that go with --at."""
+
+
+@click.command()
+@click.argument("model", type=FILE)
+@click.argument("images", type=FILE, required=False)
+@click.option("--by", multiple=True, metavar="COLUMN", help="Split the scores by a column, owner or a DICOM tag.")
+@click.option("--against", type=FILE, metavar="MODEL", help="Compare with a second model on the same images.")
+@click.option("--against-group", metavar="NAME", help="Like --group, for the second model.")
+@click.option("--against-client", metavar="NAME", help="Like --client, for the second model.")
+@click.option("--html", metavar="[FILE]", is_flag=False, flag_value="", help="Write a page (evaluation.html).")
+@JSON
+@click.option(
+    "--at", "sites", multiple=True, type=SiteName(), metavar="SITE", help="Ask this site, in place of IMAGES."
+)
+@click.option("--set", "overrides", multiple=True, metavar="PATH=YAML", help="With --at: change a key, e.g. start_s.")
+@READING
+@MODEL
+def evaluate(model: Path, images: Path | None, html: str | None, as_json: bool, **options: Any) -> None:
+    """Score a MODEL (a run, an export or an adapter) on all IMAGES, whatever their split.
+
+    IMAGES is a folder or a table that `quorate init` reads, an experiment, or a site.yaml.
+    The exit code is 1 if an image cannot be read, or if a site sends no scores.
+    """
+    sites, overrides = options.pop("sites"), options.pop("overrides")
+    page = None if html is None else Path(html or "evaluation.html")
+    _check_options(images, page, options, has_sites=bool(sites), has_overrides=bool(overrides))
+    print_starting(None, quiet=as_json)
+    logs.setup("error")
+    if images is None:
+        from quorate.orchestrator.cli._evaluate_at_sites import ask_sites  # noqa: PLC0415
+
+        sys.exit(0 if ask_sites(model, sites, overrides, options, page, as_json=as_json) else 1)
+    found = _evaluated(model, images, options, page, quiet=as_json)
+    if as_json:
+        click.echo(found.model_dump_json(indent=2))
+    else:
+        print_evaluation(found, formatting.stdout())
+    for reason in found.unreadable[:_MOST_NAMED]:
+        print_error(reason)
+    if page:
+        click.echo(f"wrote {formatting.path_text(page)}", err=as_json)
+    if found.unreadable:
+        print_error(f"the scores leave out {formatting.counted(len(found.unreadable), 'unreadable file')}")
+        sys.exit(1)
+
+
+def _check_options(
+    images: Path | None, page: Path | None, options: dict[str, Any], *, has_sites: bool, has_overrides: bool
+) -> None:
+    if (images is not None) == has_sites:
+        raise ConfigError("name either the IMAGES, or the sites to ask with --at SITE")
+    if has_overrides and not has_sites:
+        raise ConfigError("--set needs --at")
+    if (options["against_group"] or options["against_client"]) and not options["against"]:
+        raise ConfigError("--against-group and --against-client need --against", hint="it may name the same run")
+    if page and (page.is_dir() or not page.absolute().parent.is_dir()):
+        raise ConfigError(f"cannot write {page}", hint="--html takes the name of a file in a folder that exists")
+    for parameter in evaluate.params if has_sites else ():
+        if parameter.name not in _AT_SITES and options.get(parameter.name or ""):
+            raise ConfigError(f"{parameter.opts[0]} does not go with --at", hint="an owner can use it at the site")
+
+
+def _evaluated(model: Path, images: Path, options: dict[str, Any], page: Path | None, *, quiet: bool) -> "Evaluation":
+    from quorate.orchestrator.api._scoring import evaluation  # noqa: PLC0415
+    from quorate.orchestrator.monitoring._encoding_status import showing_encoding  # noqa: PLC0415
+
+    choices, by = take_choices(options), options.pop("by")
+    other, group, client = map(options.pop, ("against", "against_group", "against_client"))
+    with ExitStack() as stack:
+        models = [evaluation.Candidate(stack.enter_context(_opened_model(model, **options)), options["group"])]
+        if other:
+            choice = options | {"group": group, "client": client, "best": False, "version": None}
+            models.append(evaluation.Candidate(stack.enter_context(_opened_model(other, **choice)), group))
+        with showing_encoding(quiet=quiet):
+            found = evaluation.evaluate(models, images, choices, by, options["site"])
+    for note in found.notes[len(models[0].opened.notes) :]:  # those on the model are printed already
+        print_error(note)
+    if page:
+        evaluation.write_page(found, page)
+    return found

@@ -1,0 +1,156 @@
+"""An evaluation as sentences and tables, which the terminal and the page share."""
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from textwrap import fill
+
+from rich.console import Console
+
+from quorate.orchestrator import formatting
+from quorate.orchestrator.formatting import counted, listed, percent, plain
+from quorate.schemas._scored import Estimate, Evaluation, EvaluationAtSites, Gain, Scores, ScoresOfClass
+
+MOST_ROWS = 30
+"""Rows of a table in the terminal. Of more classes, those with the lowest sensitivity are shown."""
+RISK = 0.05
+
+
+@dataclass(frozen=True)
+class Table:
+    """The first cell of a row is its name."""
+
+    head: Sequence[str]
+    rows: Sequence[Sequence[str]]
+
+
+def interval(estimate: Estimate | None, unit: str = "") -> str:
+    """A score in percent with its interval: `91.2 (88.0-93.6)`."""
+    if estimate is None:
+        return "–"
+    low, high = (percent(bound, "").replace("100.0", "100") for bound in (estimate.low, estimate.high))
+    return f"{percent(estimate.value, unit)} ({low}-{high})"
+
+
+def heading(evaluation: Evaluation) -> str:
+    """Which model was scored on how many images."""
+    scores = evaluation.scores
+    groups = f" of {counted(scores.groups, 'patient')} or other groups" if scores.groups < scores.images else ""
+    return f"{evaluation.model} on {counted(scores.images, 'image')}{groups}"
+
+
+def overview(evaluation: Evaluation) -> Table:
+    """The main scores: on all images and on the unseen ones, and those of the second model."""
+    rows = dict[str, Scores]()
+    for prefix, own in (("first, " if evaluation.other else "", evaluation), ("other, ", evaluation.other)):
+        if own:
+            rows[f"{prefix}all images"] = own.scores
+            rows |= {f"{prefix}unseen": own.unseen} if own.unseen else {}
+    return _means("", rows)
+
+
+def of_classes(classes: Sequence[ScoresOfClass], most: int | None = None) -> Table:
+    """A row for each class. most: if there are more, only so many with the lowest sensitivity."""
+    name = "class"
+    if most and len(classes) > most:
+        classes, name = sorted(classes, key=lambda c: c.sensitivity.value if c.sensitivity else 2.0), "weakest classes"
+    rows = [[c.name, f"{c.images:,}", *map(interval, (c.sensitivity, c.specificity, c.auc))] for c in classes]
+    return Table((name, "images", "sensitivity", "specificity", "AUC"), rows)
+
+
+def by_column(evaluation: Evaluation) -> list[Table]:
+    """A table for each column of `--by`."""
+    return [_means(name, parts) for name, parts in evaluation.by.items()]
+
+
+def sentences(evaluation: Evaluation) -> Iterator[str]:
+    """What the reader must know beside the tables."""
+    if evaluation.objective == "multi_label":
+        yield "With several labels, accuracy is the share of images whose labels are all right."
+    yield from _caveats(evaluation, "The model")
+    yield from _doubt(evaluation)
+    if evaluation.other and evaluation.gain:
+        yield f"The other model is {evaluation.other.model}."
+        yield from _caveats(evaluation.other, "It")
+        yield _gain(evaluation.gain, "all images")
+    if evaluation.unseen_gain:
+        yield _gain(evaluation.unseen_gain, "the images that neither has seen")
+
+
+def print_evaluation(evaluation: Evaluation, console: Console) -> None:
+    """Print the tables, and then the sentences."""
+    tables = [overview(evaluation), of_classes(evaluation.scores.classes, MOST_ROWS), *by_column(evaluation)]
+    _print_scores(heading(evaluation), tables, list(sentences(evaluation)), console)
+
+
+def print_at_sites(found: EvaluationAtSites, console: Console) -> None:
+    """Print the scores that sites have sent, and which sites have sent none."""
+    owners = found.owners | ({"all owners": found.total} if found.total and len(found.owners) > 1 else {})
+    rows = [[name, f"{own.images:,}", interval(own.accuracy)] for name, own in owners.items()]
+    tables = [Table(("owner", "images", "accuracy"), rows), of_classes(found.classes, MOST_ROWS)]
+    lines = [f"warning: {warning}" for warning in found.warnings]
+    lines += [f"No scores came from {listed(found.without_scores)}."] if found.without_scores else []
+    _print_scores(f"run {found.run}", [table for table in tables if table.rows], lines, console)
+
+
+def _print_scores(title: str, tables: Sequence[Table], lines: Sequence[str], console: Console) -> None:
+    formatting.print_lines(console, f"{title}\nin percent, with 95 % intervals\n")
+    for table in tables:
+        console.print(formatting.table(table.head, table.rows[:MOST_ROWS]))
+        more = len(table.rows) - MOST_ROWS
+        formatting.print_lines(console, f"and {more:,} more, which --json has\n" if more > 0 else "")
+    for line in lines:
+        unbroken = plain(line).replace(" %", "\u00a0%").replace("p = ", "p\u00a0=\u00a0")
+        formatting.print_lines(console, fill(unbroken, console.width, subsequent_indent="  ", break_on_hyphens=False))
+
+
+def _means(name: str, parts: Mapping[str, Scores]) -> Table:
+    rows = [
+        [part, f"{s.images:,}", *map(interval, (s.accuracy, s.balanced_accuracy, s.auc))] for part, s in parts.items()
+    ]
+    return Table((name, "images", "accuracy", "balanced", "mean AUC"), rows)
+
+
+def _caveats(evaluation: Evaluation, subject: str) -> Iterator[str]:
+    if lacking := evaluation.lacking:
+        names = f"the class {listed(lacking)}" if len(lacking) == 1 else f"the classes {listed(lacking)}"
+        yield f"{subject} lacks {names}. Images with such a label count as wrong."
+    seen = evaluation.seen
+    if seen is None:
+        yield f"{subject} may have been trained on some of these images: the record of its run is not here."
+        return
+    count, related = len(seen.images), len(seen.same_group)
+    said = f"{subject} was trained or validated on {f'{count:,}' if count else 'none'} of these images"
+    said += f", and on other images of the patients or groups of {related:,}{' more' if count else ''}" * bool(related)
+    said += "" if seen.is_complete else ", as far as its earlier runs are on record"
+    if evaluation.unseen:
+        yield f"{said}. Only the row 'unseen' leaves them out."
+    else:
+        yield f"{said}. These scores say little about new images." if count + related else f"{said}."
+
+
+def _doubt(evaluation: Evaluation) -> Iterator[str]:
+    calibration, flags = evaluation.calibration, evaluation.scores.flags
+    yield (
+        f"Its probabilities are {100 * abs(calibration.gap):.1f} points too {'high' if calibration.gap > 0 else 'low'} "
+        f"on average; the expected calibration error is {100 * calibration.error:.1f} points."
+    )
+    if flags.unfamiliar:
+        yield f"It flags {interval(flags.unfamiliar, ' %')} of the images as unfamiliar."
+    if flags.answered:
+        wrong = flags.error_when_answered
+        errors = f", and {interval(wrong, ' %')} of these answers are wrong" if wrong else ""
+        yield f"It answers for {interval(flags.answered, ' %')} of the images{errors}."
+    if not (flags.unfamiliar or flags.answered):
+        yield "It has no flags for unfamiliar or unsure images."
+
+
+def _gain(gain: Gain, images: str) -> str:
+    value, low, high = (100 * number for number in (gain.accuracy.value, gain.accuracy.low, gain.accuracy.high))
+    verdict = "the difference may be chance"
+    if gain.p < RISK:
+        verdict = f"the {'first' if value > 0 else 'other'} model is more accurate"
+    p = "p < 0.001" if gain.p < 0.001 else f"p = {gain.p:.3f}"
+    return (
+        f"On {images}, {verdict}: {value:+.1f} points ({low:+.1f} to {high:+.1f}), {p}. "
+        f"Only the first is right on {counted(gain.only_model, 'image')}, and only the other on {gain.only_other:,}."
+    )

@@ -1,0 +1,45 @@
+"""Renders an evaluation as one HTML page that needs no script, no network and no other file."""
+
+from functools import partial
+from pathlib import Path
+
+from markupsafe import Markup
+from matplotlib.axes import Axes
+
+from quorate.orchestrator.reports import _evaluation_text as text
+from quorate.orchestrator.reports.html.confusion import matrix
+from quorate.orchestrator.reports.html.drawing import GREY, HALF, PALETTE, svg
+from quorate.orchestrator.reports.html.page import template
+from quorate.orchestrator.reports.html.pictures import _thumbnail_or_none
+from quorate.schemas._scored import Evaluation
+from quorate.schemas.class_scores import ClassScores
+
+MISTAKES = 24
+"""Pictures on the page."""
+
+
+def render(evaluation: Evaluation) -> str:
+    """The page, with thumbnails of the worst mistakes."""
+    classes = [ClassScores(name=c.name, images=c.images) for c in evaluation.scores.classes]
+    plot = svg("reliability_diagram", partial(_draw_reliability, evaluation), HALF, 4.4)
+    return template(
+        "evaluation.html"
+    ).render(
+        evaluation=evaluation,
+        text=text,
+        matrix=matrix(classes, evaluation.confusion),
+        reliability=Markup(plot),  # safe: it has no text of users
+        mistakes=[(m, Path(m.image), _thumbnail_or_none(Path(m.image))) for m in evaluation.mistakes[:MISTAKES]],
+    )
+
+
+def _draw_reliability(evaluation: Evaluation, axes: Axes) -> None:
+    bins = evaluation.calibration.bins
+    stated, right = [100 * b.probability for b in bins], [100 * b.right.value for b in bins]
+    axes.plot([0, 100], [0, 100], color=GREY, lw=1, ls="--")
+    axes.vlines(stated, [100 * b.right.low for b in bins], [100 * b.right.high for b in bins], color=PALETTE[5])
+    axes.plot(stated, right, "o", color=PALETTE[0], clip_on=False)
+    for x, y, b in zip(stated, right, bins, strict=True):
+        axes.annotate(f"{b.answers:,}", (x, y), (-5, 3), textcoords="offset points", ha="right", fontsize=8)
+    happened = "images that have the label" if evaluation.objective == "multi_label" else "answers that are right"
+    axes.set(xlim=(0, 102), ylim=(0, 104), xlabel="probability that the model gives, %", ylabel=f"{happened}, %")

@@ -1,0 +1,145 @@
+"""A coordinator asks sites for an evaluation without training. The sites are workers in this process."""
+
+import json
+import shutil
+from pathlib import Path
+
+import pytest
+from pydantic import ValidationError
+
+import quorate
+from quorate.infra.blobs import FileBlobs
+from quorate.infra.runtime import Runtime
+from quorate.orchestrator.api import launcher
+from quorate.orchestrator.storage import run_folder
+from quorate.schemas.errors import PluginError, RunFailed
+from quorate.workers.governance.approvals import Approvals
+from tests.support.site_federation import TOY, Federation, command, ledger_of
+from tests.support.toys import experiment, paint
+
+ROUNDS = {"versions": 1, "in_flight": 1, "quorum": 1, "floor": 1}
+
+
+@pytest.fixture(scope="module")
+def trained(tmp_path_factory):
+    """The folder of a run in which the sites took no part."""
+    folder = tmp_path_factory.mktemp("coordinator")
+    root = paint(folder / "images", domains=("flat",))
+    with pytest.MonkeyPatch.context() as patch:
+        patch.chdir(folder)
+        asked = {"data": {"params": {"root": root}}, "model": TOY, "method": "logistic", "rounds": ROUNDS}
+        return quorate.run(asked, name="model", verbose=False).folder
+
+
+@pytest.fixture
+def connect(tmp_path, monkeypatch):
+    """Makes the sites, and lets commands reach them."""
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr(launcher, "_check_locally", lambda *_: None)
+
+    def with_sites(**keys_of_north):
+        sites = Federation(tmp_path, **keys_of_north)
+        stores = {"blobs": FileBlobs(tmp_path / "blobs"), "state": sites.state, "stream": sites.stream}
+        runtime = Runtime(**stores, bus=sites, key_holder=f"file:{tmp_path}/key-holder")
+        monkeypatch.setattr(launcher, "_connect", lambda *_, **__: runtime)
+        return sites
+
+    return with_sites
+
+
+def ask(model, *words, code=0):
+    done = command("evaluate", str(model), "--at", "north", "--at", "south", "--plugin", TOY, *words)
+    assert done.exit_code == code, done.output or done.exception
+    return json.loads(done.stdout) if "--json" in words else " ".join(done.stdout.split())
+
+
+def test_sites_score_all_their_images_as_they_would_themselves_and_send_no_update(trained, connect, tmp_path):
+    connect()
+    for number in range(4):
+        Path(f"north/images/flat/blue/00{number}.png").rename(f"north/images/flat/green/blue-{number}.png")
+    found, model = ask(trained, "--json"), quorate.load(trained, plugins=[TOY])
+    for site in ("north", "south"):
+        own = quorate.evaluate(model, f"{site}/site.yaml").scores
+        assert found["owners"][site] == {"images": 30, "accuracy": pytest.approx(own.accuracy.model_dump())}
+        ledger = ledger_of(tmp_path / site)
+        assert {line.kind for line in ledger} <= {"describe", "init", "evaluate"}
+        assert "update" not in {line.what for line in ledger} and ledger[-1].run == found["run"] == "model-evaluation"
+        assert ledger[-1].content["results"][0]["metrics"]["accuracy"] == pytest.approx(own.accuracy.value)
+    assert (found["total"]["images"], found["total"]["accuracy"]["value"]) == (60, pytest.approx(56 / 60))
+    for site in ("north", "south"):
+        shutil.copytree(f"{site}/images", "pooled", dirs_exist_ok=True)
+    for sent, pooled in zip(found["classes"], quorate.evaluate(model, "pooled").scores.classes, strict=True):
+        for name in ("sensitivity", "specificity", "precision", "auc"):
+            assert sent[name]["value"] == pytest.approx(getattr(pooled, name).value, abs=0.02 * (name == "auc") + 1e-9)
+    assert "all owners 60" in ask(trained)
+
+
+@pytest.mark.slow
+def test_a_site_leaves_out_the_images_that_the_model_has_learned_from(connect, tmp_path):
+    outcome = connect().run("joint", method={"name": "logistic"})
+    folder = run_folder.save(outcome, experiment(sites=("north", "south"), method={"name": "logistic"}))
+    new = paint(tmp_path / "new", domains=("a", "b"), per_class=3) / "b"
+    shutil.copytree(new, "north/images/later")
+    for _ in range(2):  # an evaluation does not change what the next one scores
+        found = ask(folder, "--json")
+        assert {owner: own["images"] for owner, own in found["owners"].items()} == {"north": 6 + 9, "south": 6}
+    assert any("at north leaves out 24 of the images" in warning for warning in found["warnings"])
+    at_site = quorate.evaluate(quorate.load(folder, plugins=[TOY]), "north/site.yaml")
+    assert len(at_site.seen.images) == 24 and at_site.unseen.images == 15
+
+
+@pytest.mark.parametrize(
+    ("policy", "reason"),
+    [
+        ({"methods": ["fedavg"]}, "does not allow method 'logistic'"),
+        ({"min_count": 31}, "no count below 31"),
+        ({"epsilon": 8}, "requires differential privacy"),
+        ({"masks": True}, "sends only masked updates"),
+    ],
+)
+def test_a_policy_refuses_and_the_other_site_is_scored(trained, connect, tmp_path, policy, reason):
+    connect(policy=policy)
+    printed = ask(trained, code=1)
+    assert reason in printed and "south 30" in printed and "No scores came from north." in printed
+    assert {line.what for line in ledger_of(tmp_path / "north")} == {"refusal"}
+
+
+def test_a_site_that_demands_masks_takes_part_if_the_run_has_them(trained, connect):
+    connect(policy={"masks": True})
+    found = ask(trained, "--json", "--set", "secure_aggregation=true", "--set", "rounds.floor=2")
+    assert found["total"]["images"] == 60
+
+
+def test_scores_per_class_stay_at_a_site_that_withholds_them(trained, connect):
+    connect(policy={"per_class": False})
+    found = ask(trained, "--json")
+    assert found["total"]["images"] == 60 and sum(c["images"] for c in found["classes"]) == 30
+
+
+@pytest.mark.slow
+def test_an_evaluation_waits_for_approval(trained, connect, tmp_path):
+    connect(policy={"approve": True})
+    assert ask(trained, "--json", code=1)["without_scores"] == ["north"]
+    approvals = Approvals(tmp_path / "north" / "private")
+    ((sha256, request),) = approvals.requests().items()
+    assert request.experiment.evaluate.all_images
+    approvals.approve(sha256)
+    assert ask(trained, "--json")["owners"]["north"]["images"] == 30
+
+
+def test_a_site_with_a_class_that_the_model_lacks_is_named(trained, connect):
+    connect()
+    Path("north/images/flat/amber").rename("north/images/flat/pink")
+    assert "no class 'pink'" in ask(trained, code=1)
+    Path("south/images/noisy/amber").rename("south/images/noisy/pink")
+    assert isinstance(command("evaluate", str(trained), "--at", "south", "--plugin", TOY).exception, RunFailed)
+
+
+def test_an_adapter_does_not_import_a_plugin_by_itself(trained):
+    assert isinstance(command("evaluate", str(trained), "--at", "north").exception, PluginError)
+
+
+def test_an_approved_evaluation_cannot_become_a_training():
+    """The hash that an owner approves leaves out the rounds."""
+    with pytest.raises(ValidationError, match=r"rounds\.versions: 0"):
+        experiment(start_from="model", evaluate={"all_images": True, "alone": False}, rounds=ROUNDS)
