@@ -1,0 +1,50 @@
+"""How many labels `quorate review` finds when 5 % of them are changed at random: the table of docs/review.md."""
+
+from dataclasses import replace
+from pathlib import Path
+from statistics import fmean
+
+import click
+import numpy as np
+import torch
+
+from benchmarks import markdown
+from quorate.infra import logs, settings
+from quorate.orchestrator.api._review import suspects
+from quorate.orchestrator.api._scoring.labelled import Labelled, read_labelled
+from quorate.orchestrator.api.discovery.reading import Choices
+
+CHANGED, LOOKED_AT = 0.05, 0.1
+HEAD = ("set", "images", "classes", "found, %", "worst seed, %", "doubted without changes, %")
+
+
+@click.command()
+@click.argument("sets", type=click.Path(exists=True, file_okay=False, path_type=Path))
+@click.option("--seeds", default=10, show_default=True, type=click.IntRange(1))
+def main(sets: Path, seeds: int) -> None:
+    """SETS has a folder for each data set, in a form that `quorate init` reads."""
+    logs.set_up_library()
+    cache, rows, means = settings.read().cache, [], []
+    for folder in sorted(path for path in sets.iterdir() if path.is_dir() and not path.name.startswith((".", "_"))):
+        labelled = read_labelled(folder, Choices(), cache)
+        labelled, features = suspects.with_features(labelled, suspects.model_for(labelled), cache)
+        found = [share_found(labelled, features, seed) for seed in range(seeds)]
+        doubted = fmean(suspect.suspicion > 0 for suspect in suspects.suspects(labelled, features))
+        shares = (f"{100 * share:.1f}" for share in (fmean(found), min(found), doubted))
+        rows.append([f"`{folder.name}`", f"{len(features):,}", str(len(labelled.images.classes)), *shares])
+        means.append(fmean(found))
+    click.echo(markdown.table(HEAD, [*rows, ["mean", "", "", f"{100 * fmean(means):.1f}", "", ""]]))
+
+
+def share_found(labelled: Labelled, features: torch.Tensor, seed: int) -> float:
+    """The share of the changed labels that are in the most suspicious tenth of the images."""
+    random, images = np.random.default_rng(seed), labelled.images
+    changed = random.choice(len(images), round(CHANGED * len(images)), replace=False)
+    labels = images.labels.copy()
+    labels[changed] = (labels[changed] + random.integers(1, len(images.classes), len(changed))) % len(images.classes)
+    ranked = suspects.suspects(replace(labelled, images=replace(images, labels=labels)), features)
+    return float(np.isin(changed, [suspect.place for suspect in ranked[: round(LOOKED_AT * len(images))]]).mean())
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,166 @@
+"""`quorate review` finds wrong labels, and its corrected table trains."""
+
+import csv
+import re
+import shutil
+import socket
+from pathlib import Path
+
+import numpy as np
+import pytest
+import torch
+import yaml
+from sklearn.linear_model import Ridge
+from sklearn.model_selection import LeaveOneGroupOut, cross_val_predict
+
+import quorate
+from quorate.orchestrator.api._review import left_out_scores as ridge
+from quorate.orchestrator.api._scoring.labelled import read_labelled
+from quorate.orchestrator.api.discovery.reading import Choices
+from quorate.schemas.errors import ConfigError, DataError
+from tests.support.api_experiments import TOY, asked
+from tests.support.site_federation import command, site_in
+from tests.support.toys import paint
+
+MOVED = {"flat/amber/001.png": "flat/blue/x.png", "noisy/green/002.png": "noisy/amber/y.png"}
+
+
+@pytest.fixture(autouse=True)
+def images(tmp_path, monkeypatch):
+    """Two domains with 60 images, of which two are in the wrong folder."""
+    monkeypatch.chdir(tmp_path)
+    root = paint(tmp_path / "images", domains=("flat", "noisy"))
+    for old, new in MOVED.items():
+        (root / old).rename(root / new)
+    return root
+
+
+def review(source, *words):
+    done = command("review", source, "--to", "found", *(() if source == "mine.yaml" else ("--backbone", TOY)), *words)
+    assert done.exit_code == 0, done.output or done.exception
+    with open("found.csv", encoding="utf-8-sig", newline="") as file:
+        return list(csv.DictReader(file)), done
+
+
+def save(rows, delimiter=","):
+    with open("found.csv", "w", encoding="utf-8-sig", newline="") as file:
+        writer = csv.DictWriter(file, rows[0], delimiter=delimiter)
+        writer.writeheader()
+        writer.writerows(rows)
+
+
+def advised(done):
+    """The section `data` that the command has printed."""
+    return yaml.safe_load(done.stdout[done.stdout.index("  data:") :])["data"]
+
+
+def described(source):
+    found = read_labelled(Path(source), Choices(), Path("cache"))
+    images = found.images
+    columns = [own for own in (images.domains, images.clients, images.groups, images.parts) if own]
+    return {path: (found.labels[i], *(own[i] for own in columns)) for i, path in enumerate(images.paths)}
+
+
+@pytest.mark.parametrize(("images_", "features"), [(30, 50), (60, 4)])
+def test_left_out_scores_are_those_of_models_without_each_group(images_, features, monkeypatch):
+    monkeypatch.setattr(ridge, "ROWS", 7)
+    random = np.random.default_rng(0)
+    x, y = random.normal(size=(images_, features)), np.eye(3)[random.integers(3, size=images_)]
+    units = np.r_[np.zeros(9, int), random.integers(1, 15, images_ - 9)]  # one is larger than four features
+    basis, spectrum = ridge.principal_parts(torch.tensor(x).float())
+    found = y - ridge.left_out_residuals(basis, spectrum + 2, torch.tensor(y), torch.tensor(units)).numpy()
+    expected = cross_val_predict(Ridge(2, fit_intercept=False), x, y, groups=units, cv=LeaveOneGroupOut())
+    assert found == pytest.approx(expected, abs=1e-4)
+
+
+def test_no_matrix_grows_with_the_square_of_the_images(monkeypatch):
+    sides, eigh, solve = [], torch.linalg.eigh, torch.linalg.solve
+    monkeypatch.setattr(torch.linalg, "eigh", lambda a: sides.append(a.shape[-1]) or eigh(a))
+    monkeypatch.setattr(torch.linalg, "solve", lambda a, b: sides.append(a.shape[-1]) or solve(a, b))
+    x = torch.randn(20_000, 8, generator=torch.Generator().manual_seed(0))
+    y = torch.stack([x[:, 0] > 0, x[:, 0] <= 0], dim=1).float()
+    scores = ridge.left_out_scores(x, y, torch.arange(20_000).clamp(max=10_000))
+    assert max(sides) == 9 and (scores.argmax(dim=1) == y.argmax(dim=1)).float().mean() > 0.98
+
+
+@pytest.mark.parametrize("source", ["images", "mine.yaml", "site.yaml"])
+def test_wrong_labels_come_first_in_the_table_and_on_the_page_and_nothing_leaves(source, tmp_path, monkeypatch):
+    Path("mine.yaml").write_text(yaml.safe_dump(asked()))
+    site_in(tmp_path)
+    monkeypatch.setattr(socket.socket, "connect", lambda *_: pytest.fail("a connection was opened"))
+    before = set(tmp_path.iterdir())
+    rows, done = review(source, "--pictures", "5")
+    first = {(row["path"], row["label"], row["suggestion"]) for row in rows[:2]}
+    assert first == {("images/flat/blue/x.png", "blue", "amber"), ("images/noisy/amber/y.png", "amber", "green")}
+    assert len(rows) == 60 and "doubts 2 of 60 labels" in done.stdout and not any(r["suggestion"] for r in rows[2:])
+    page = Path("found.html").read_text(encoding="utf-8")
+    assert re.findall(r">([\w.]+png)</small>", page) == [Path(row["path"]).name for row in rows[:5]]
+    assert page.count("data:image/jpeg") == 5 and "http" not in page.replace("http-equiv", "")
+    assert {path.name for path in set(tmp_path.iterdir()) - before} == {"found.html", "found.csv"}
+
+
+def test_a_patient_cannot_vouch_for_its_own_wrong_label():
+    random = np.random.default_rng(0)
+    units, truth = np.repeat(np.arange(40), 6), np.repeat(np.arange(40) % 2, 6)
+    x = random.normal(size=(40, 60))[units] + 0.1 * random.normal(size=(240, 60)) + 1.5 * truth[:, None]
+    y = torch.eye(2)[np.where(units == 0, 1, truth)]
+    by_patient, by_image = (
+        ridge.left_out_scores(torch.tensor(x).float(), y, torch.tensor(own))[:6].argmax(dim=1).tolist()
+        for own in (units, np.arange(240))
+    )
+    assert (by_patient, by_image) == (6 * [0], 6 * [1])
+
+
+@pytest.mark.slow
+def test_the_corrected_table_trains_in_the_way_that_the_command_advises():
+    rows, done = review("images")
+    save([row | {"label": row["suggestion"] or row["label"]} for row in rows], delimiter=";")
+    data = advised(done) | {"partition": {"name": "iid", "params": {"clients": 3}}}
+    result = quorate.run(asked(data=data, method="logistic"), verbose=False)
+    assert quorate.evaluate(result, "found.csv").accuracy == 1
+    assert {Path(mistake.image).name for mistake in quorate.evaluate(result, "images").mistakes} == {"x.png", "y.png"}
+    assert quorate.init("found.csv", verbose=False)["data"]["name"] == "csv"
+
+
+@pytest.mark.parametrize("column", ["label", "labels"])
+def test_the_table_is_safe_in_a_spreadsheet_and_keeps_all_that_the_data_say(images, column):
+    names = {"amber": "=1+1", "blue": "-ve", "green": "@home" + "|=both" * (column == "labels")}
+    shutil.move(images, "=images")
+    paths = sorted(Path("=images").rglob("*.png"))
+    rows = [
+        f"{path},{names[path.parent.name]},+{path.parts[1]},00{i // 2},{('train', 'train', 'test')[i // 2 % 3]}\n"
+        for i, path in enumerate(paths)
+    ]
+    Path("given.csv").write_text(f"path,{column},client,patient,split\n" + "".join(rows))
+    found, done = review("given.csv")
+    assert not [cell for row in found for cell in row.values() if re.match(r"\s*[=+\-@]|00", cell)]
+    assert {Path(row["path"]).name for row in found[:2]} == {"x.png", "y.png"}
+    Path("site.yaml").write_text(yaml.safe_dump({"data": advised(done)}))
+    assert described("site.yaml") == described("given.csv")
+    assert "<small" in (page := Path("found.html").read_text(encoding="utf-8")) and "=1+1" in page
+
+
+def test_a_truncated_image_is_left_out_and_a_rare_class_is_named(images):
+    (images / "flat" / "<i>").mkdir()
+    (images / "flat/green/000.png").rename(images / "flat/<i>/0.png")
+    (path := images / "flat/blue/003.png").write_bytes(path.read_bytes()[:100])
+    rows, done = review("images")
+    assert len(rows) == 59 and "003.png" in done.stderr and "have the label <i>" in done.stderr
+    assert "<i>" not in Path("found.html").read_text(encoding="utf-8")
+
+
+def test_corrections_are_not_overwritten():
+    Path("images-review.csv").write_text("mine")
+    assert "may hold corrections" in str(command("review", "images", "--backbone", TOY).exception)
+    assert Path("images-review.csv").read_text() == "mine"
+    assert command("review", "images", "--backbone", TOY, "--force").exit_code == 0
+
+
+def test_what_cannot_be_reviewed_is_refused(tmp_path):
+    rows = "".join(f"{path},{path.parent.name},p1\n" for path in Path("images").rglob("*.png"))
+    Path("one.csv").write_text(f"path,label,patient\n{rows}")
+    error = command("review", "one.csv", "--column", "group=patient").exception
+    assert isinstance(error, DataError) and "one patient" in str(error)
+    site_in(tmp_path, policy={"backbones": ["tiny"]})
+    error = command("review", "site.yaml").exception
+    assert isinstance(error, ConfigError) and "it allows tiny; name one with --backbone" in str(error)
