@@ -83,6 +83,7 @@ def test_an_incomplete_copy_is_never_used(hub_cache, file, damage):
 
 def test_checking_a_site_finds_a_changed_byte(hub_cache, tmp_path):
     site_in(tmp_path)
+    assert "without internet, see `quorate weights" in command("check", "site.yaml").stdout
     copied(NAME)
     assert "example/clip@aaaaaaaaaaaa needs no download" in command("check", "site.yaml").stdout
     (COPY / "model.safetensors").write_bytes((COPY / "model.safetensors").read_bytes()[:-1] + b"?")
