@@ -17,7 +17,7 @@ from quorate.orchestrator._serving import open_inference
 from quorate.orchestrator._serving.access import check_access
 from quorate.orchestrator._serving.metrics import Metrics
 from quorate.orchestrator._serving.predictor import Predictor
-from quorate.orchestrator._serving.uploads import Limits, Uploads, image_in
+from quorate.orchestrator._serving.uploads import Limits, Refusal, Uploads, image_in
 from quorate.workers.inference._ranking import ranked
 
 Handler = Callable[[Request], Awaitable[Response]]
@@ -141,5 +141,5 @@ def _file(name: str, media_type: str) -> Handler:
 def _refusal(_: Request, error: Exception) -> Response:
     """Every error is a JSON object with the cause, as the Open Inference Protocol demands."""
     if isinstance(error, HTTPException):
-        return JSONResponse({"error": error.detail}, error.status_code, {**HEADERS, **(error.headers or {})})
+        return Refusal({"error": error.detail}, error.status_code, {**HEADERS, **(error.headers or {})})
     return JSONResponse({"error": "the server failed: its log has the cause"}, 500, HEADERS)

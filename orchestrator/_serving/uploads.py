@@ -2,16 +2,22 @@
 
 import asyncio
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass
 
 from python_multipart import MultipartParser
 from python_multipart.exceptions import FormParserError
 from python_multipart.multipart import parse_options_header
+from starlette.datastructures import Headers
 from starlette.exceptions import HTTPException
 from starlette.requests import ClientDisconnect, Request
+from starlette.responses import JSONResponse
+from starlette.types import Receive, Scope, Send
 
 ONE_FILE = "a form must have exactly one field, the image"
+
+DISCARD_S = 5.0
+"""How long the rest of a refused body may take."""
 
 
 @dataclass(frozen=True)
@@ -68,6 +74,24 @@ class Uploads:
         if size > self.limits.upload_bytes:
             most = f"{self.limits.upload_bytes / 1e6:g} MB"
             raise HTTPException(413, f"the upload is larger than {most}: send a smaller file, or raise --max-mb")
+
+
+class Refusal(JSONResponse):
+    """An error, which may be sent while the client is still sending its body.
+
+    uvicorn discards the rest, unless the client asked it to close the connection, as urllib and nginx do. Closing at
+    once would reset the connection before such a client has read the cause, so this response discards the rest itself.
+    """
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        await send({"type": "http.response.start", "status": self.status_code, "headers": self.raw_headers})
+        await send({"type": "http.response.body", "body": self.body, "more_body": True})
+        if Headers(scope=scope).get("connection", "").lower() == "close":
+            with suppress(TimeoutError):
+                async with asyncio.timeout(DISCARD_S):
+                    while (await receive()).get("more_body"):
+                        pass
+        await send({"type": "http.response.body"})
 
 
 def image_in(body: bytes, content_type: str) -> bytes:

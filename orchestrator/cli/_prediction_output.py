@@ -36,7 +36,10 @@ def print_text(rows: Iterable[Row], facts: AdapterFacts, width: int) -> None:
         cells += [f"{one.name} {percent(one.probability)}" for one in result.top]
         if facts.thresholds:
             cells.append(f"labels: {', '.join(result.labels or ()) or 'none'}")
-        click.echo("  ".join([*cells, *(f"[{flag}]" for flag in FLAGS if getattr(result, flag))]))
+        cells += [f"[{flag}]" for flag in FLAGS if getattr(result, flag)]
+        if flagged := [f"{count:,} {flag}" for flag in FLAGS if (count := getattr(result, f"{flag}_images", 0))]:
+            cells.append(f"({', '.join(flagged)})")
+        click.echo("  ".join(cells))
 
 
 def print_csv(rows: Iterable[Row], *, top: int, has_labels: bool, is_grouped: bool) -> None:

@@ -149,7 +149,16 @@ def _grouping(files: _Files, per: str, table: Path | None, path_column: str) -> 
         raise click.UsageError("--per takes patient, folder, a pattern with {group}, or a column of --table")
     if not any(map(group_of, files.walk())):
         raise DataError(f"--per {per} finds no group for any image", hint=hint)
+    if per == "patient" and not table and _share_one_group(files.walk(), group_of):
+        print_error("all DICOM files have one patient id: if an anonymiser wrote it, use --per folder or a pattern")
     return group_of
+
+
+def _share_one_group(images: Iterable[Path], group_of: _GroupOf) -> bool:
+    """Whether several images have a group, and all the same one."""
+    names = filter(None, map(group_of, images))
+    first, second = next(names, ""), next(names, None)
+    return first == second and all(name == first for name in names)
 
 
 def _image_rows(model: "Classifier", files: _Files, top: int) -> Iterator[Row]:

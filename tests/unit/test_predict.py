@@ -122,7 +122,7 @@ def test_a_group_gets_the_mean_of_its_images_in_all_three_forms(predict, monkeyp
     row = table_of(predict("scans", "--per", "folder", "--csv"))[0]
     assert {key: json.loads(row[key]) for key in counts} == counts
     line = predict("scans", "--per", "folder", "--top", "1").stdout.splitlines()[0]
-    assert line == f"scans/ann    3 images  blue {100 * blue:.1f} %  [unfamiliar]"
+    assert line == f"scans/ann    3 images  blue {100 * blue:.1f} %  [unfamiliar]  (2 unfamiliar)"
 
 
 @pytest.mark.parametrize(
@@ -156,7 +156,8 @@ def test_dicom_files_are_grouped_by_patient_across_folders_and_other_images_stay
         write(name, dicom(pixels, "RGB", PatientID=patient))
     done = predict("ct", "scans/bob", "--per", "patient", "--json")
     assert sizes(done) == {"P-1": 2, "P-2": 1, "ct/2/IM2": 1, "scans/bob/bob_1.png": 1}
-    assert "found no group for 2 images" in done.stderr
+    assert "found no group for 2 images" in done.stderr and "anonymiser" not in done.stderr
+    assert "if an anonymiser wrote it" in predict("ct/1/IM1", "ct/2/IM1", "--per", "patient").stderr
 
 
 def test_a_table_names_the_groups_by_path_name_or_id(predict):

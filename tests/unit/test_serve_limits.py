@@ -7,9 +7,9 @@ import struct
 import threading
 import tracemalloc
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import ExitStack, closing, contextmanager, suppress
 from dataclasses import replace
-from http.client import HTTPResponse
+from http.client import HTTPConnection, HTTPResponse
 
 import pytest
 from PIL import Image
@@ -82,6 +82,13 @@ def test_a_huge_upload_is_refused_before_its_body_or_as_soon_as_it_shows(client)
     with begin_upload(client, 10**12) as connection:
         assert answer_on(connection)[0] == 413
     assert client.post("/predict", content=(bytes(10**5) for _ in range(11))).status_code == 413  # without a length
+
+
+def test_a_client_that_reads_only_after_sending_everything_gets_the_cause_and_no_reset(client):
+    with closing(HTTPConnection(client.base_url.host, client.base_url.port, timeout=HANGS_S)) as connection:
+        connection.request("POST", "/predict", bytes(20 * 10**6), {"Connection": "close"})  # as urllib does
+        with connection.getresponse() as response:
+            assert response.status == 413 and "larger than 1 MB" in json.load(response)["error"]
 
 
 def test_an_upload_that_breaks_off_frees_its_place(client):
