@@ -179,7 +179,8 @@ class ProgressDisplay(LiveDisplay):
         )
         if self.experiment.simulate and self.experiment.simulate.dropout:
             self._print("simulated: some clients do not answer, so some updates are lost on purpose")
-        for part, effect in (("train", "no training images, not asked"), ("test", "no test images, accuracy unknown")):
+        effects = {} if self.experiment.evaluate.all_images else {"train": "no training images, not asked"}
+        for part, effect in (effects | {"test": "no test images, accuracy unknown"}).items():
             if without := sorted(c for c, split in facts.clients.items() if not split[part]):
                 self._print(f"{effect}: {', '.join(without)}")
         for part, names in facts.unknown.items():

@@ -241,6 +241,19 @@ def test_several_labels_are_scored_as_by_scikit_learn(model):
         quorate.evaluate(model, "later.csv")
 
 
+@pytest.mark.slow
+def test_a_model_of_captions_chooses_among_the_classes_and_captions_are_refused(model):
+    rows = [(path, f"something {path.parent.name}") for path in files("first")]
+    data = {"name": "csv", "params": {"file": write_table("captions.csv", ("path", "caption"), rows)}}
+    texts = quorate.run(experiment("texts", data, objective="captions", method="fedavg"), verbose=False)
+    expected = metrics.accuracy_score(
+        [p.parent.name for p in files("later")], texts.predict(files("later"), [*COLOURS])
+    )
+    assert quorate.evaluate(texts, "later").accuracy == expected
+    with pytest.raises(DataError, match="have captions"):
+        quorate.evaluate(texts, "captions.csv")
+
+
 def test_the_page_has_the_matrix_the_calibration_and_the_worst_mistakes_and_keeps_names_text(model):
     paint(Path("later"), 5, 1, {"<b onclick=x>": (250, 150, 200)})
     printed = said("first", "later", "--by", "owner", "--html").stdout

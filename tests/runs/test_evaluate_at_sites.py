@@ -10,12 +10,19 @@ from pydantic import ValidationError
 import quorate
 from quorate.infra.blobs import FileBlobs
 from quorate.infra.runtime import Runtime
+from quorate.infra.safetensors_header import read_metadata
 from quorate.orchestrator.api import launcher
+from quorate.orchestrator.cli import _evaluate_at_sites
+from quorate.orchestrator.service.spool import Service, Spool
 from quorate.orchestrator.storage import run_folder
 from quorate.schemas.errors import PluginError, RunFailed
+from quorate.schemas.experiment import Experiment
 from quorate.workers.governance.approvals import Approvals
+from tests.support.mini_clip import mini
 from tests.support.site_federation import TOY, Federation, command, ledger_of
 from tests.support.toys import experiment, paint
+
+__all__ = ["mini"]
 
 ROUNDS = {"versions": 1, "in_flight": 1, "quorum": 1, "floor": 1}
 
@@ -133,6 +140,32 @@ def test_a_site_with_a_class_that_the_model_lacks_is_named(trained, connect):
     assert "no class 'pink'" in ask(trained, code=1)
     Path("south/images/noisy/amber").rename("south/images/noisy/pink")
     assert isinstance(command("evaluate", str(trained), "--at", "south", "--plugin", TOY).exception, RunFailed)
+
+
+def test_the_service_of_the_coordinator_runs_the_evaluation_if_there_is_one(trained, connect, monkeypatch):
+    def be_the_service(follower):
+        launcher.launch(Experiment.model_validate(follower.job.submission().experiment), name=follower.job.name)
+
+    connect()
+    monkeypatch.setattr(_evaluate_at_sites, "_follow", be_the_service)
+    with Spool().as_service(Service(bus="redis", max_runs=1)):
+        assert ask(trained, "--json")["total"]["images"] == 60
+    assert Spool().job("model-evaluation").exists()
+
+
+@pytest.mark.slow
+def test_sites_score_the_model_with_inner_blocks_or_that_for_visitors(mini, connect):
+    connect()
+    backbone = {"name": "open_clip", "params": {"model": "mini", "weights": mini}}
+    data, model = {"params": {"root": "north/images"}}, {"backbone": backbone, "inner_blocks": True}
+    quorate.run({"data": data, "model": model, "method": "logistic", "rounds": ROUNDS}, name="inner", verbose=False)
+    found = {}
+    for group in (None, "visitors"):
+        own = quorate.evaluate(quorate.load("inner", group=group), "south/site.yaml")
+        sent = ask("inner", "--json", *(("--group", group) if group else ()))
+        assert sent["owners"]["south"]["accuracy"]["value"] == pytest.approx(own.accuracy)
+        found[own.model] = "inner_blocks" in read_metadata(Path("runs", sent["run"], "adapter.safetensors"))
+    assert found == {"inner@1": True, "inner@1 (visitors)": False}
 
 
 def test_an_adapter_does_not_import_a_plugin_by_itself(trained):

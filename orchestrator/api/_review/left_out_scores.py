@@ -43,7 +43,7 @@ def principal_parts(x: torch.Tensor) -> tuple[torch.Tensor, torch.Tensor]:
         spectrum, vectors = torch.linalg.eigh(x.double() @ x.double().T)
         return (vectors * spectrum.clamp(min=0).sqrt()).float(), spectrum.clamp(min=0)
     gram = torch.zeros(x.shape[1], x.shape[1], dtype=torch.float64)
-    for rows in x.split(ROWS):
+    for rows in torch.split(x, ROWS):
         gram.addmm_(rows.double().T, rows.double())
     spectrum, vectors = torch.linalg.eigh(gram)
     return x @ vectors.float(), spectrum.clamp(min=0)
@@ -54,7 +54,7 @@ def left_out_residuals(
 ) -> torch.Tensor:
     """y minus the scores of a model without the image's unit. penalised: the spectrum plus the penalty."""
     scale = penalised.rsqrt()  # with z = basis * scale, the hat matrix is z z^T
-    parts = zip(basis.split(ROWS), y.split(ROWS), strict=True)
+    parts = zip(torch.split(basis, ROWS), torch.split(y, ROWS), strict=True)
     weights = torch.stack([(rows * scale).T @ labels for rows, labels in parts]).sum(dim=0)
     found = torch.empty_like(y)
     for members in _equally_large(units):
@@ -72,7 +72,7 @@ def _equally_large(units: torch.Tensor) -> Iterator[torch.Tensor]:
     order = units.argsort(stable=True)
     sizes = units.bincount()[units[order]]
     for size in sorted(set(sizes.tolist())):
-        yield from order[sizes == size].reshape(-1, size).split(max(1, ROWS // size))
+        yield from torch.split(order[sizes == size].reshape(-1, size), max(1, ROWS // size))
 
 
 def _one_minus(matrices: torch.Tensor) -> torch.Tensor:
