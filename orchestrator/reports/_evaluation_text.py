@@ -49,10 +49,12 @@ def overview(evaluation: Evaluation) -> Table:
 
 
 def of_classes(classes: Sequence[ScoresOfClass], most: int | None = None) -> Table:
-    """A row for each class. most: if there are more, only so many with the lowest sensitivity."""
+    """A row for each class. most: if there are more, those without images are left out, and the weakest come first."""
     name = "class"
     if most and len(classes) > most:
-        classes, name = sorted(classes, key=lambda c: c.sensitivity.value if c.sensitivity else 2.0), "weakest classes"
+        classes = [c for c in classes if c.images]
+    if most and len(classes) > most:
+        classes, name = sorted(classes, key=lambda c: c.sensitivity.value if c.sensitivity else 0), "weakest classes"
     rows = [[c.name, f"{c.images:,}", *map(interval, (c.sensitivity, c.specificity, c.auc))] for c in classes]
     return Table((name, "images", "sensitivity", "specificity", "AUC"), rows)
 

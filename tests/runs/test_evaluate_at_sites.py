@@ -156,7 +156,7 @@ def test_the_service_of_the_coordinator_runs_the_evaluation_if_there_is_one(trai
 @pytest.mark.slow
 def test_sites_score_the_model_with_inner_blocks_or_that_for_visitors(mini, connect):
     connect()
-    backbone = {"name": "open_clip", "params": {"model": "mini", "weights": mini}}
+    backbone = {"name": "open_clip", "params": {"model": "mini", "weights": mini, "quick_gelu": False}}
     data, model = {"params": {"root": "north/images"}}, {"backbone": backbone, "inner_blocks": True}
     quorate.run({"data": data, "model": model, "method": "logistic", "rounds": ROUNDS}, name="inner", verbose=False)
     found = {}

@@ -18,6 +18,9 @@ from quorate.schemas.report import Report
 from quorate.schemas.run_records import Event
 from quorate.schemas.validation_errors import shorten
 
+ROUNDS = {"versions": 0, "in_flight": MAX_IN_FLIGHT, "quorum": MAX_IN_FLIGHT, "floor": 1, "deadline_s": 3600}
+"""The deadline is that of the evaluation. A model that changes the image tower encodes all images within it."""
+
 
 def experiment_for(
     model: str, sites: Sequence[str], *, for_visitors: bool = False, plugins: Collection[str] = (),
@@ -42,7 +45,7 @@ def experiment_for(
             "classes": list(facts.classes) or None,
             "inner_blocks": facts.inner_blocks and not for_visitors,
         },
-        "rounds": {"versions": 0, "in_flight": MAX_IN_FLIGHT, "quorum": MAX_IN_FLIGHT, "floor": 1},
+        "rounds": dict(ROUNDS),
         "evaluate": {"all_images": True, "alone": False},
     }
     document = Document(values, "the evaluation")
