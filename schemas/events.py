@@ -80,8 +80,10 @@ class DescribedEvent(Owners):
     """The owners of version 0. skipped: unreadable files by site. unknown: names in `simulate`. missing: sites.
 
     images, test_images: in a simulation, digests of all images and of those that are tested on.
+    site_classes: the classes of each site.
     """
 
+    site_classes: dict[str, tuple[str, ...]] = {}
     classes: tuple[str, ...] | None = None
     fingerprint: str = ""
     skipped: dict[str, int] = {}

@@ -34,6 +34,7 @@ from quorate.infra.stream import StreamWriter
 from quorate.schemas.errors import ConfigError, QuorateError, StoreError
 from quorate.schemas.messages import TaskFailure, attempt_id, read_message, to_loop
 from quorate.workers.execution.heartbeat import HEARTBEAT_S
+from quorate.workers.governance._announcement import announce_classes
 from quorate.workers.governance.gate import Gate
 from quorate.workers.governance.ledger import Ledger
 from quorate.workers.governance.site_file import read_site_file
@@ -250,13 +251,12 @@ def main(
     _, state = connect_worker(settings, site)
     claim: contextlib.AbstractContextManager[None] = contextlib.nullcontext()
     if site is not None and data is not None:
-        from quorate.workers.execution.site import check_site, claimed, site_secret  # noqa: PLC0415
+        from quorate.workers.execution.site import _with_classes, claimed, site_secret  # noqa: PLC0415
 
-        checked = check_site(data, site, settings.cache)
+        checked, classes = _with_classes(data, site, settings.cache)
         Ledger(checked.private).check()
         claim = claimed(state, site, checked.data, site_secret(checked.private))
-    node = node or default_node(site)
-    process = Process(node, site, data.absolute() if data else None)
+    process = Process(node or default_node(site), site, data.absolute() if data else None)
     process.is_confined = site is not None and worker_key(site) is not None
     process.log()
     process.gpus = gpus = visible_gpus()
@@ -269,6 +269,8 @@ def main(
     if process.is_confined:
         process.send_event("worker-online")  # the relay takes a claim without events for that of an older worker
     with claim:
+        if site and process.is_confined:  # only with the claim is it clear that these are the site's data
+            announce_classes(settings.state_url, site, checked, classes)
         return run_worker(app, name=process.node, queue=queue(site), processes=concurrency or max(1, len(gpus)))
 
 

@@ -3,15 +3,18 @@
 from pathlib import Path
 
 from quorate.infra.access.key_folder import KeyFolder
+from quorate.infra.sites._classes import announced
 from quorate.infra.sites.status import site_statuses
 from quorate.orchestrator.api.findings import Findings
 from quorate.orchestrator.cli.keys import keyed_settings
+from quorate.orchestrator.formatting import listed
+from quorate.schemas._site_classes import SiteClasses, lone_class_warnings, overview, unknown_class
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment
 
 
 def check_sites(experiment: Experiment, findings: Findings) -> None:
-    """Note which of the sites are online, if this is the coordinator of sites with keys."""
+    """Note which of the sites are online and which classes they have, if this is the coordinator of sites with keys."""
     if not experiment.sites or (environment := keyed_settings()) is None:
         return
     known = {s.name: s for s in site_statuses(environment, KeyFolder(Path(environment.keys)).sites())}
@@ -27,3 +30,18 @@ def check_sites(experiment: Experiment, findings: Findings) -> None:
                 findings.warnings.append(f'{status.name} runs a release before 0.6; one of 0.3 needs `defaults: "0.3"`')
         elif absence := {"offline": "is offline", "invited": "has not joined yet"}.get(status.state):
             findings.warnings.append(f"{status.name} {absence}")
+    _compare_classes(experiment, announced(environment, set(experiment.sites) & set(sites)), findings)
+
+
+def _compare_classes(experiment: Experiment, sites: SiteClasses, findings: Findings) -> None:
+    """Note who has which class. sites: those that have announced their classes."""
+    silent, named = sorted(set(experiment.sites or ()) - set(sites)), experiment.model.classes
+    for line in overview(sites):
+        findings.add_fact(line)
+    if sites and silent:
+        findings.add_fact(f"classes unknown until the run begins: those of {listed(silent)}")
+    if not silent:  # another site may have the class too
+        findings.warnings += lone_class_warnings(sites, named)
+    for site, classes in sorted(sites.items()):
+        if named is not None and (reason := unknown_class(classes, named)):
+            findings.warnings.append(f"{site} cannot take part: {reason}")

@@ -9,7 +9,7 @@ from quorate.orchestrator.api.findings import Findings
 from quorate.orchestrator.api.starting_message import print_starting
 from quorate.orchestrator.cli.options import EXPERIMENT, RUN_NAME, SET
 from quorate.orchestrator.cli.site_checks import check_sites
-from quorate.orchestrator.formatting import print_error
+from quorate.orchestrator.formatting import plain, print_error
 from quorate.orchestrator.reports.run_catalog import RunCatalog
 from quorate.orchestrator.service.spool import Job, Service, Spool, Submission
 from quorate.schemas.errors import ConfigError
@@ -62,6 +62,9 @@ def _submit(
     check_sites(plan.experiment, findings)
     if findings.problems:
         raise findings.problems[0]
+    for fact in findings.facts:
+        if fact.startswith("classes "):
+            click.echo(plain(fact), err=True)
     for warning in (*plan.warnings, *findings.warnings):
         print_error(f"warning: {warning}")
     return submission.submit(spool, plan, name)

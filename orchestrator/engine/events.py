@@ -1,6 +1,6 @@
 """Events of the journal that several parts of the engine record."""
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from typing import Any
 
 from pydantic import ValidationError
@@ -12,6 +12,7 @@ from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.experiment.starting_model import split_warnings
 from quorate.orchestrator.privacy.budget import group_epsilon
 from quorate.orchestrator.storage.journal import Journal
+from quorate.schemas._site_classes import lone_class_warnings
 from quorate.schemas.decisions import Decision, Postponed, read_entry
 from quorate.schemas.messages import Description, Manifest, TaskFailure
 from quorate.schemas.run_records import OpenTask
@@ -68,6 +69,20 @@ def site_warnings(plan: Plan, found: Description) -> Iterator[str]:
             f"epsilon {budget.spec.epsilon:g} holds for each client, but site {found.site} has {clients} clients: "
             f"for all its images together epsilon is up to {whole:g}"
         )
+
+
+def _site_classes(descriptions: Iterable[Description]) -> dict[str, dict[str, tuple[str, ...]]]:
+    """The fact `site_classes`. A simulation has no such fact."""
+    classes = {found.site: found.classes for found in descriptions if found.site}
+    return {"site_classes": classes} if classes else {}
+
+
+def _first_warnings(plan: Plan, descriptions: Collection[Description]) -> Iterator[str]:
+    """What the descriptions at the start of a run give reason to warn of."""
+    for found in descriptions:
+        yield from site_warnings(plan, found)
+    classes = _site_classes(descriptions).get("site_classes", {})
+    yield from lone_class_warnings(classes, plan.experiment.model.classes)
 
 
 def site_facts(site: str, found: Description) -> dict[str, Any]:

@@ -17,11 +17,12 @@ from quorate.orchestrator.engine.decision_log import DecisionLog
 from quorate.orchestrator.engine.events import site_facts
 from quorate.orchestrator.engine.run_state import RunState
 from quorate.orchestrator.storage import keys
+from quorate.schemas._site_classes import unknown_class
 from quorate.schemas.decisions import Joined, Postponed
 from quorate.schemas.errors import BlobCorrupt, BlobMissing
 from quorate.schemas.experiment import Setting
 from quorate.schemas.messages import BlobRef, Description, Manifest, TaskFailure
-from quorate.schemas.names import alike, difference, reading, unknown_names
+from quorate.schemas.names import alike, difference, reading
 from quorate.schemas.run_records import Commit, Event, OpenTask
 
 PAUSE_S, LONGEST_PAUSE_S = 5.0, 30.0
@@ -132,8 +133,8 @@ def objection(
     taken = {name for d in others for name in (*d.clients, *d.held_out)}
     if fingerprint is not None and found.fingerprint != fingerprint:
         return "its backbone is not that of the run"
-    if unknown := unknown_names(found.classes, found.classes if classes is None else classes):
-        return f"the run has no class {unknown[0][:80]!r} (a new run can have it: see start_from and model.classes)"
+    if classes is not None and (unknown := unknown_class(found.classes, classes)):
+        return unknown
     if clash := alike(found.classes):
         return "its classes {!r} and {!r} differ in {} only".format(*clash, difference(*clash))
     if twice := sorted(taken & set(names)) or sorted(found.clients.keys() & found.held_out.keys()):

@@ -89,10 +89,10 @@ def details(record: SentRecord) -> Iterator[str]:
     """The names, counts and scores in a line, or its message."""
     content = record.content
     if record.what == "description":
-        for owner, parts in (content["clients"] | content["held_out"]).items():
+        for owner, parts in (content.get("clients", {}) | content.get("held_out", {})).items():
             yield f"{owner}: {parts['train']} training, {parts['val']} validation and {parts['test']} test images"
         yield f"classes: {', '.join(content['classes']) or 'none'}"
-        if domains := sorted({name for names in content["domains"].values() for name in names}):
+        if domains := sorted({name for names in content.get("domains", {}).values() for name in names}):
             yield f"domains: {', '.join(domains)}"
     elif record.what == "update":
         figures = {"weight": float(content["weight"]), **json.loads(content["metrics"]), "epsilon": record.epsilon}
@@ -117,6 +117,8 @@ def _scores(result: dict[str, Any]) -> Iterator[str]:
     for asked, pair in result.get("comparisons", {}).items():
         if asked in _COMPARED:
             yield f"{_COMPARED[asked]} {percent(pair['before'])}"
+    if metrics.get("near_copies"):
+        yield f"{metrics['near_copies']:g} with a near copy"
     if any(name in result for name in PER_CLASS):
         yield "counts and scores per class"
     if result.get("failed"):

@@ -20,7 +20,10 @@ def test_the_backbone_that_most_sites_hold_is_the_runs() -> None:
 
 def test_a_class_that_the_experiment_does_not_name_is_refused_and_any_is_taken_if_it_names_none() -> None:
     answers: dict[str, Description | str] = {"x": _says("x", classes=("cat", "cow")), "y": _says("y")}
-    reason = "the run has no class 'cow' (a new run can have it: see start_from and model.classes)"
+    reason = (
+        """the run has no class 'cow' (if 'cow' means 'dog', add `classes: {"cow": "dog"}` under data.params in that """
+        "site's site.yaml, and restart its worker; otherwise a new run can have it: see start_from and model.classes)"
+    )
     assert check_descriptions(answers, ("cat", "dog")).refused == {"x": reason}
     assert not check_descriptions(answers, None).refused
 

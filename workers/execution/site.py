@@ -77,13 +77,17 @@ def _check_policy(policy: Policy, document: Document) -> None:
 
 def check_site(path: Path, name: str, cache: Path) -> SiteData:
     """Read a site.yaml, and its data as a run would. Raises ConfigError, and DataError with the name of the site."""
+    return _with_classes(path, name, cache)[0]
+
+
+def _with_classes(path: Path, name: str, cache: Path) -> tuple[SiteData, tuple[str, ...]]:
+    """As `check_site`, with the classes of the data."""
     site = read_site(path)
     try:
-        read_owners(site.data, seed=0, cache=cache, site=name)
+        return site, read_owners(site.data, seed=0, cache=cache, site=name).classes
     except DataError as e:
         e.message = f"site {name}: {e.message}"
         raise
-    return site
 
 
 def shared_domains(owners: Owners, site: SiteData | None) -> dict[str, tuple[str, ...]]:

@@ -1,0 +1,74 @@
+"""Which site has which class, before a run and at its start."""
+
+from types import SimpleNamespace
+
+import pytest
+
+from quorate.infra.sites import _classes
+from quorate.orchestrator.api.findings import Findings
+from quorate.orchestrator.cli.site_checks import _compare_classes
+from quorate.orchestrator.reports.ledger_text import details
+from quorate.schemas._site_classes import lone_class_warnings, overview
+from quorate.workers.governance import _announcement
+from tests.support.site_federation import ledger_of, site_in
+from tests.support.toys import experiment
+
+SITES = {"north": ["Glass", "paper"], "south": ["glass bottles", "paper"], "east": ["glass", "paper"]}
+LINE = '`classes: {"glass bottles": "glass"}`'
+
+
+def test_the_overview_says_who_has_which_class():
+    assert overview(SITES) == [
+        "classes at east, north, south: paper",
+        "classes only at east, north: glass",
+        "classes only at south: glass bottles",
+    ]
+
+
+@pytest.mark.parametrize("names", [("east", "north", "south"), ("east", "south")])
+def test_one_site_is_told_the_line_that_maps_its_class(names):
+    (warning,) = lone_class_warnings({name: SITES[name] for name in names})
+    assert warning.startswith("only south has the class 'glass bottles'") and LINE in warning
+
+
+def test_no_name_is_guessed_without_a_reason_and_named_classes_are_meant():
+    sites = {"a": ["cat", "dog", "fox"], "b": ["cat", "dog"]}
+    assert '{"fox": "NAME"}' in next(lone_class_warnings(sites))
+    assert not list(lone_class_warnings(sites, named=sites["a"])) and not list(lone_class_warnings({"a": sites["a"]}))
+
+
+def test_many_sites_with_many_long_names_give_a_few_short_lines():
+    sites = {f"s{i}": [f"{i}-{j}" + "x" * 150 for j in range(3)] for i in range(12)}
+    lines = [*overview(sites), *lone_class_warnings(sites)]
+    assert len(lines) <= 17 and max(map(len, lines)) < 1000
+
+
+def test_check_warns_only_if_it_knows_all_sites_and_of_a_class_that_the_run_would_refuse():
+    def found(sites, classes=None):
+        asked, findings = experiment(sites=tuple(SITES)), Findings(quiet=True)
+        asked = asked.model_copy(update={"model": asked.model.model_copy(update={"classes": classes})})
+        _compare_classes(asked, {name: SITES[name] for name in sites}, findings)
+        return findings
+
+    assert LINE in found(SITES).warnings[0] and len(found(SITES).facts) == 3
+    partly = found(["north", "south"])
+    assert not partly.warnings and partly.facts[-1].endswith("those of east")
+    (refusal,) = found(SITES, ("glass", "paper")).warnings
+    assert refusal.startswith("south cannot take part") and LINE in refusal
+
+
+@pytest.mark.parametrize("policy", [{}, {"approve": True}, {"per_class": False}])
+def test_a_site_announces_its_classes_if_its_policy_allows_and_writes_that_into_its_ledger(
+    policy, tmp_path, monkeypatch
+):
+    sent = []
+    monkeypatch.setattr(_announcement, "announce", lambda url, site, names: sent.append(names))
+    _announcement.announce_classes("", "north", site_in(tmp_path, per_class=1, policy=policy).data, ["red"])
+    lines = [line for record in ledger_of(tmp_path) for line in details(record)]
+    assert (sent, lines) == (([b"[]"], []) if policy else ([b'["red"]'], ["classes: red"]))
+
+
+@pytest.mark.parametrize("text", ['["cat", "do', "7", '["' + "x" * 300_000 + '"]'], ids=["truncated", "wrong", "huge"])
+def test_an_announcement_that_cannot_be_read_counts_as_none(text):
+    state = SimpleNamespace(xrevrange=lambda *_, count: [("1-0", {"names": text})])
+    assert _classes._read(state, "north") == ()
