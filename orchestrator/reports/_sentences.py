@@ -33,6 +33,15 @@ def failures(report: Report) -> Iterator[str]:
         yield f"{model} never finds {counted(len(missed), 'class')}: {listed(missed, MOST_NAMED)}"
     if benefit and (missed := list(benefit.never_found)):
         yield f"personal models never find {counted(len(missed), 'class')}: {listed(missed, MOST_NAMED)}"
+    yield from _hidden_by_personal_models(report)
+
+
+def _hidden_by_personal_models(report: Report) -> Iterator[str]:
+    """A personal model falls back on the owner's own, so it scores well even where the joint model is of no use."""
+    joint = next((topic.joint.owners for topic in topics(report) if topic.personal), {})
+    if far := [name for name in _with_sign(joint, -1) if joint[name].gain <= -_FAR]:
+        yield f"the joint model is far worse than the owners' own at {listed(far, MOST_NAMED)}"
+        yield "predict and export use the joint model unless you pass --client"
 
 
 def joining(report: Report) -> Iterator[str]:

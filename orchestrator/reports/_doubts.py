@@ -1,0 +1,77 @@
+"""Collects the doubts about the scores of a run, and puts them into words."""
+
+from collections.abc import Iterator
+
+from quorate.orchestrator.formatting import listed, percent
+from quorate.orchestrator.reports._contradictions import contradictions
+from quorate.orchestrator.reports._sentences import MOST_NAMED
+from quorate.schemas import _doubts
+from quorate.schemas._doubts import Contradiction, CopyCounts, Doubts, NearCopies
+from quorate.schemas.evaluations import Evaluations
+
+MOST_CONTRADICTIONS = 3
+MOST_IMAGES = 2**53
+
+NEAR_COPIES = (
+    "A near copy is a training image that is much closer to a test image than independent images are to each other, "
+    "such as another frame of the same video. The model may recognise the picture instead of its class."
+)
+
+
+def doubts_at(evaluations: Evaluations, version: int) -> Doubts | None:
+    """The doubts about a version; None if nothing was found and nobody has searched for near copies."""
+    doubts = Doubts(near_copies=_near_copies(evaluations, version), contradictions=contradictions(evaluations, version))
+    return doubts if doubts.near_copies or doubts.contradictions else None
+
+
+def sentences(doubts: Doubts) -> Iterator[str]:
+    """What is wrong, and what to do about it."""
+    if doubts.near_copies and doubts.near_copies.is_inflated:
+        yield from _of_near_copies(doubts.near_copies)
+    for contradiction in doubts.contradictions[:MOST_CONTRADICTIONS]:
+        yield from _of_contradiction(contradiction)
+    if (more := len(doubts.contradictions) - MOST_CONTRADICTIONS) > 0:
+        yield f"report.json has {more:,} more of these contradictions"
+    if doubts.contradictions:
+        yield "compare a few images of these classes between the owners; quorate review finds single wrong labels"
+
+
+def _near_copies(evaluations: Evaluations, version: int) -> NearCopies | None:
+    """The counts hold for all versions, and the accuracy only for the one that was scored."""
+    owners: dict[str, CopyCounts] = {}
+    for at in sorted(evaluations.facts, key=lambda at: (at == version, at)):
+        for owner, facts in evaluations.facts[at].items():
+            searched, found = facts.get(_doubts.SEARCHED, 0), facts.get(_doubts.FOUND, 0)
+            accuracy = facts.get(_doubts.ACCURACY_OF_OTHERS) if at == version else None
+            if 0 <= found <= searched and 1 <= searched <= MOST_IMAGES and 0 <= (accuracy or 0) <= 1:
+                owners[owner] = CopyCounts(searched=int(searched), found=int(found), accuracy_of_others=accuracy)
+    return NearCopies.of(owners) if owners else None
+
+
+def _of_near_copies(copies: NearCopies) -> Iterator[str]:
+    counts = f"{copies.found:,} of {copies.searched:,} test images have a near copy in training"
+    yield f"the accuracy is probably too high: {counts}"
+    if 0 < sum(c.searched for c in copies.owners.values()) < copies.searched:
+        named = [f"{name} ({c.found:,} of {c.searched:,})" for name, c in copies.owners.items()]
+        yield f"near copies are most common at {listed(named, MOST_NAMED)}"
+    others = copies.searched - copies.found
+    if copies.accuracy_of_others is not None and others >= 30:  # fewer say next to nothing
+        yield f"on the other {others:,} test images, the joint model has {percent(copies.accuracy_of_others)}"
+    yield "give the images of one video, patient or original a group, and run again"
+
+
+def _of_contradiction(found: Contradiction) -> Iterator[str]:
+    fewer, more = listed(found.fewer, MOST_NAMED), listed(found.more, MOST_NAMED)
+    *others, last = found.classes or ("",)
+    what = f"{listed(others, MOST_NAMED)} and {last} seem to be exchanged" if others else "their models disagree"
+    if len(found.fewer) < len(found.more):
+        yield f"the labels of {fewer} contradict those of {more}: {what}"
+    elif found.more:
+        yield f"the labels of {fewer} and those of {more} contradict each other: {what}"
+    else:
+        yield f"the labels of {fewer} contradict each other: {what}"
+    if found.zero_shot_agrees_with:
+        side = fewer if found.zero_shot_agrees_with == "fewer" else more
+        yield f"zero-shot, which goes by the names of the classes, agrees with {side}"
+    elif len(found.fewer) >= len(found.more):
+        yield "neither side has a clear majority, so the run cannot tell which one is right"

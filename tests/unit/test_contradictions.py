@@ -1,0 +1,87 @@
+"""Which owners a run names, given their confusion matrices."""
+
+import numpy as np
+import pytest
+
+from quorate.orchestrator.reports._doubts import doubts_at, sentences
+from quorate.schemas.evaluations import Evaluations
+from tests.support.card_data import SPLIT, event
+
+RIGHT = [[9, 1, 0], [1, 9, 0], [0, 0, 10]]
+CROSSED = [[0, 10, 0], [9, 1, 0], [0, 0, 10]]
+SHIFTED = [[0, 10, 0], [0, 0, 10], [10, 0, 0]]
+GUESSED = [[10, 10], [10, 10]]
+
+
+def counts(matrix, **more):
+    return {"cells": [(i, j, int(n)) for i, row in enumerate(matrix) for j, n in enumerate(row) if n], **more}
+
+
+def said(joint, zero_shot=None, facts=None, **more):
+    """The sentences for these matrices, by owner. facts: what else some owners report."""
+    classes = ["cat", "dog", "fox"][: len(next(iter(joint.values())))]
+    events = [event("described", clients=dict.fromkeys(joint, SPLIT), held_out=[], classes=classes)]
+    for owner, matrix in joint.items():
+        own = {"zero_shot_predictions": counts(zero_shot[owner])} if zero_shot else {}
+        own |= (facts or {}).get(owner, {})
+        events.append(event("evaluated", owner, 1, predictions=counts(matrix, **more), **own))
+    doubts = doubts_at(Evaluations(events), 1)
+    return list(sentences(doubts)) if doubts else []
+
+
+@pytest.mark.parametrize(("at_odd", "at_others"), [(CROSSED, RIGHT), (RIGHT, CROSSED)])
+def test_the_odd_owner_is_named_whichever_side_the_joint_model_follows(at_odd, at_others):
+    first, advice = said({"odd": at_odd, "a": at_others, "b": at_others})
+    assert first == "the labels of odd contradict those of a, b: cat and dog seem to be exchanged"
+    assert "quorate review" in advice
+
+
+def test_classes_that_are_shifted_by_one_are_found():
+    assert said({"odd": SHIFTED, "a": RIGHT, "b": RIGHT})[0].endswith("a, b: cat, dog and fox seem to be exchanged")
+
+
+def test_equal_sides_are_not_decided_except_by_zero_shot():
+    joint = {"a": RIGHT, "b": CROSSED}
+    assert "contradict each other" in said(joint)[0] and "cannot tell" in said(joint)[1]
+    assert said(joint, zero_shot={"a": CROSSED, "b": RIGHT})[1].endswith("agrees with b")
+
+
+def test_zero_shot_shows_what_a_joint_model_hides_that_has_learned_both_ways():
+    lines = said(dict.fromkeys(("odd", "a", "b"), RIGHT), zero_shot={"odd": CROSSED, "a": RIGHT, "b": RIGHT})
+    assert lines[0].startswith("the labels of odd contradict") and lines[1].endswith("agrees with a, b")
+
+
+def test_the_own_models_of_others_show_it_where_the_joint_model_only_guesses():
+    def scored(**others):
+        pair = {"after": 0.5, "variance": 0.01, "cubes": 0.0, "images": 40}
+        facts = {name: {"comparisons": {"other_owners": pair | {"before": b}}} for name, b in others.items()}
+        return said(dict.fromkeys(others, GUESSED), facts=facts)
+
+    assert scored(odd=0.05, a=0.5, b=0.5)[0].startswith("the labels of odd contradict those of a, b")
+    assert scored(a=0.05, b=0.0)[0].startswith("the labels of a, b contradict each other")
+    assert not scored(a=0.4, b=0.45)
+
+
+def test_another_camera_a_few_images_or_two_patients_raise_no_alarm():
+    for odd in (
+        [[0, 10, 0], [0, 10, 0], [0, 0, 10]],
+        [[4, 6, 0], [6, 4, 0], [0, 0, 10]],
+        [[0, 1, 0], [1, 0, 0], [0] * 3],
+    ):
+        assert not said({"odd": odd, "a": RIGHT, "b": RIGHT})
+    assert not said({"odd": CROSSED, "a": RIGHT, "b": RIGHT}, grouped_pairs={0: 45, 1: 45})
+
+
+@pytest.mark.parametrize("accuracy", [0.5, 0.65, 0.8])
+def test_chance_names_none_of_many_small_owners(accuracy):
+    random = np.random.default_rng(0)
+    for _ in range(5):
+        right = random.binomial(4, accuracy, (200, 2))
+        assert not said({f"o{i}": [[a, 4 - a], [4 - b, b]] for i, (a, b) in enumerate(right)})
+
+
+@pytest.mark.parametrize("wrong", [{"near_copies": 99}, {"copies_searched": 1e300}, {"accuracy_without_copies": 7}])
+def test_counts_of_near_copies_that_cannot_be_true_are_left_out(wrong):
+    counted = {"copies_searched": 30, "near_copies": 30}
+    assert "30 of 30 test images" in said({"a": RIGHT}, facts={"a": counted})[0]
+    assert not said({"a": RIGHT}, facts={"a": counted | wrong})
