@@ -5,6 +5,7 @@ from typing import Self, get_args
 
 from pydantic import Field, NonNegativeInt, model_validator
 
+from quorate.schemas._doubt import Doubt
 from quorate.schemas.base import Choice, Frozen, Name, Sha256, Shown
 from quorate.schemas.class_scores import Share
 from quorate.schemas.experiment import Fit
@@ -25,6 +26,7 @@ class AdapterFacts(Frozen):
     client of a personal model, whose private state has the prefix PRIVATE. sha256: of the tensors.
     thresholds: for each class, the probability above which an image gets it as a label; without them one half.
     inner_blocks: the model also takes statistics of the backbone's inner blocks.
+    doubt: the temperature of the probabilities, and where the flags begin.
     """
 
     method: Choice
@@ -42,6 +44,7 @@ class AdapterFacts(Frozen):
     sha256: Sha256
     thresholds: tuple[Share, ...] = Field(default=(), exclude_if=operator.not_)
     inner_blocks: bool = Field(default=False, exclude_if=operator.not_)
+    doubt: Doubt | None = Field(default=None, exclude_if=operator.not_)
 
     @property
     def fit(self) -> Fit | None:

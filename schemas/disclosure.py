@@ -94,6 +94,19 @@ DISCLOSURES = (
         is_sent=lambda e: e.get("evaluate", {}).get("per_class", True) and not keeps_scores(e),
     ),
     Disclosure(
+        "for calibration and flags: how confident and how often right the model is on the validation and the test "
+        "images, and histograms of their distances from the training images and, with `evaluate.error_rate`, of how "
+        "clear the right and the wrong answers are",
+        {
+            "ClientResult": "doubt margins",
+            "PooledDoubt": "validation test distances test_distances certifying",
+            "Confidence": "images right sums",
+            "Margins": "right wrong",
+        },
+        when="with `evaluate.per_class`, and never with `privacy` or a `min_count`",
+        is_sent=lambda e: e.get("evaluate", {}).get("per_class", True) and not e.get("privacy"),
+    ),
+    Disclosure(
         "confusion matrices and histograms of the validation images, which show the numbers per class too",
         {"ClientResult": "validation_predictions"},
         when="with `evaluate.thresholds`, or an `evaluate.score` other than accuracy",
@@ -119,7 +132,7 @@ DISCLOSURES = (
         "how its workers run: their random names, version, device, backbone, load, times and numbers of encoded images",
         {
             "Manifest": "wire run task_id attempt worker results outputs encodes seconds device",
-            "Description": "fingerprint",
+            "Description": "fingerprint flags",
             "ClientResult": "encodes",
             "Label": "encodes",
             "metrics": "queries alone_overdue per_class_withheld balanced_withheld comparisons_withheld "

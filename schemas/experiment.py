@@ -165,6 +165,8 @@ class Evaluate(Frozen):
     personal: at the end, each owner adapts the joint model to its own images, and compares it as for `alone`.
     all_images: train nothing, and let each site score the model of `start_from` on all images that it has not learned
     from. `quorate evaluate --at SITE` sets it.
+    error_rate: the share of wrong answers to keep, such as 0.05. The model says *unsure* where it cannot. Half of the
+    validation images then certify the rate, and do not choose the model.
     """
 
     every: NonNegativeInt = 5
@@ -177,6 +179,7 @@ class Evaluate(Frozen):
     thresholds: bool = Field(default=False, exclude_if=operator.not_)
     alone: bool = Field(default=True, exclude_if=bool)
     personal: bool = Field(default=False, exclude_if=operator.not_)
+    error_rate: float | None = Field(default=None, gt=0, lt=1, exclude_if=operator.not_)
     all_images: bool = Field(default=False, exclude_if=operator.not_)
 
     @property
@@ -190,6 +193,8 @@ class Evaluate(Frozen):
             raise ValueError("`score` and `thresholds` need counts by class, so `per_class` must be true")
         if self.personal and not self.final:
             raise ValueError("personal models are made in the last evaluation: set `final: true` or `personal: false`")
+        if self.error_rate and not self.final:
+            raise ValueError("the last evaluation certifies `error_rate`, so `final` must be true")
         if self.patience and not self.every:
             raise ValueError("patience counts evaluations, so `every` must be 1 or more")
         return self
@@ -326,6 +331,7 @@ class Setting(Frozen):
 
     Both are null in a `describe` task, which asks for them.
     split: the part of each image, in a simulation. earlier: the run that this one starts from.
+    flags: the model may have an outline of the training images. Workers of 0.8 and older cannot read that.
     """
 
     experiment: StoredExperiment
@@ -333,6 +339,7 @@ class Setting(Frozen):
     fingerprint: str | None = None
     split: SplitRecord | None = Field(default=None, exclude_if=lambda split: split is None)
     earlier: EarlierRun | None = Field(default=None, exclude_if=lambda earlier: earlier is None)
+    flags: bool = Field(default=False, exclude_if=operator.not_)
 
     @field_serializer("experiment", mode="wrap")
     def _omit_implied_defaults(self, experiment: Experiment, serialise: SerializerFunctionWrapHandler) -> object:

@@ -5,10 +5,12 @@ that an older Quorate accepts the message.
 """
 
 import operator
+import re
 from typing import Annotated, Any, Literal
 
 from pydantic import BaseModel, Field, SecretStr, StringConstraints, ValidationError, field_serializer
 
+from quorate.schemas._doubt import Margins, PooledDoubt
 from quorate.schemas._paired import Asked, Paired
 from quorate.schemas.base import WIRE, Frozen, Label, Name, Sha256, Shown, Wire
 from quorate.schemas.benefit import Baselines
@@ -191,6 +193,8 @@ class ClientResult(Frozen):
     baselines: at the end of a run. With `evaluate.personal` it comes with `personal_predictions`, and `private` is the
     personal model. comparisons: the answers for the verdict. own_model: of the client's images alone, for other sites.
     class_changes: by class, version 0 and this one, for all clients of the task; only the first client has them.
+    doubt: what calibrates the model and sets its flags, for all clients of the task; only the first client has it.
+    margins: with `evaluate.error_rate`, of the client's test images.
     """
 
     client: Name
@@ -210,6 +214,11 @@ class ClientResult(Frozen):
     comparisons: dict[Asked, Paired] = Field(default_factory=dict, exclude_if=operator.not_)
     class_changes: dict[ClassNumber, Paired] = Field(default_factory=dict, exclude_if=operator.not_)
     own_model: BlobRef | None = Field(default=None, exclude_if=operator.not_)
+    doubt: PooledDoubt | None = Field(default=None, exclude_if=operator.not_)
+    margins: Margins | None = Field(default=None, exclude_if=operator.not_)
+
+    def _without_doubt(self) -> "ClientResult":
+        return self.model_copy(update={"doubt": None, "margins": None}) if self.doubt or self.margins else self
 
 
 class Manifest(Frozen):
@@ -257,10 +266,10 @@ def to_loop(message: Manifest | TaskFailure, sender: str | None = None) -> str:
     sender: the loop's version; None: this version; empty: one before 0.2, which does not say.
     """
     new: dict[str, Any] = {}
-    of_results: dict[str, Any] = {}
+    of_results: dict[str, Any] = {} if _is_since(sender, 9) else {"doubt": True, "margins": True}
     is_before_0_3 = sender == "" or (sender or "").startswith("0.2.")
-    if sender == "0.7.0" or not knows_stacks(sender):
-        of_results = {"comparisons": True, "class_changes": True, "own_model": True, "predictions": {"grouped_pairs"}}
+    if not _is_since(sender, 8):
+        of_results |= {"comparisons": True, "class_changes": True, "own_model": True, "predictions": {"grouped_pairs"}}
     if is_before_0_3 or sender == "0.3.0":
         of_results |= {"predictions": True, "zero_shot_predictions": True, "baselines": True}
     elif sender == f"0.3.0{REVISION}":
@@ -279,7 +288,13 @@ def to_loop(message: Manifest | TaskFailure, sender: str | None = None) -> str:
 
 def knows_stacks(sender: str | None) -> bool:
     """Whether a loop of this version (see `to_loop`) accepts `Description.stacks`."""
-    return sender is None or not (sender == "" or sender.startswith(("0.2.", "0.3.", "0.4.", "0.5.", "0.6.")))
+    return _is_since(sender, 7)
+
+
+def _is_since(sender: str | None, minor: int) -> bool:
+    """Whether a loop of this version (see `to_loop`) is of release 0.<minor> or later."""
+    early = re.match(r"0\.(\d{1,4})\.", sender or "")
+    return sender != "" and (early is None or int(early[1]) >= minor)
 
 
 class Split(Frozen):
@@ -297,6 +312,7 @@ class Description(Frozen):
     left out because they cannot be read. fingerprint: of the backbone.
     split: of the pool only; the run moves it into its setting. split_changes: since the run that this one starts from.
     stacks: of the pool only, if tasks have several clients: its workers know `Task.stacked`.
+    flags: the workers know `Setting.flags`.
     """
 
     site: Name | None = None
@@ -309,6 +325,7 @@ class Description(Frozen):
     split: SplitRecord | None = Field(default=None, exclude_if=lambda split: split is None)
     split_changes: SplitChanges | None = Field(default=None, exclude_if=lambda changes: changes is None)
     stacks: bool = Field(default=False, exclude_if=operator.not_)
+    flags: bool = Field(default=False, exclude_if=operator.not_)
 
 
 class Rejected(Frozen):

@@ -7,6 +7,7 @@ from typing import Literal
 
 from pydantic import Field, NonNegativeInt
 
+from quorate.schemas._doubt import Reliability
 from quorate.schemas.base import Frozen, Name, Sha256
 from quorate.schemas.benefit import Benefit, Change
 from quorate.schemas.class_scores import Cell, ClassScores, Scores
@@ -87,6 +88,7 @@ class Report(Frozen):
     confusion: tuple[Cell, ...] = Field(
         (), description="[class, predicted class, number of images], as positions in `classes`, without zeros"
     )
+    reliability: Reliability | None = Field(None, exclude_if=operator.not_, description="calibration and flags")
     best: Best | None = Field(None, exclude_if=operator.not_, description="the best version by validation")
     privacy: PrivacySpent | None = Field(None, exclude_if=operator.not_, description="up to the last version")
     warnings: tuple[str, ...] = Field((), exclude_if=operator.not_, description="what the run has warned of")

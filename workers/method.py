@@ -30,6 +30,9 @@ INNER = "inner_blocks."
 """How the names of those tensors begin, perhaps after SOLVER, that need the statistics of inner blocks. The others
 are a whole model on the embedding, which serves sites that took no part."""
 
+_FAMILIAR = "familiar."
+"""How the names of those tensors begin that outline the training images. `start_from` leaves them behind."""
+
 NOISE = "privacy.noise"
 """With the sums of a method that `clips`, in a run with `privacy`: the standard deviation of the noise in them."""
 
@@ -237,6 +240,8 @@ class Method(Plugin, ABC):
     """The clients and sites that its parameters name: a name that nobody has is reported."""
     needs_consent: tuple[str, ...] = ()
     other_backbone: Choice | None = None
+    _has_outline: ClassVar[bool] = False
+    """Whether its model can have an outline of the training images (see `workers.inference._familiar`)."""
 
     class Params(Frozen):
         """No parameters."""
@@ -245,6 +250,11 @@ class Method(Plugin, ABC):
     def learns_words(self) -> bool:
         """Whether its `adapter`, if it has one, learns words: the backbone must then have a text tower."""
         return bool(getattr(getattr(self, "adapter", None), "learns_words", False))
+
+    def _is_calibrated(self, objective: Objective) -> bool:
+        """Whether all clients are evaluated with one model, which gives each image one class."""
+        has_one_model = type(self).personal is Method.personal and not (self.traits.groups or self.traits.mixed)
+        return has_one_model and objective == "single_label"
 
     @abstractmethod
     def build(self, setting: "Setting", group: str, generator: torch.Generator) -> nn.Module:

@@ -11,6 +11,7 @@ from torch import nn
 from torch.nn import functional
 
 from quorate.schemas.base import digest
+from quorate.workers.inference._temperature import confidence
 from quorate.workers.objectives import log_odds
 from quorate.workers.own_model import Head, OwnModel, brier, indicators, merit
 from quorate.workers.tensors import Tensors
@@ -37,11 +38,12 @@ class PersonalModel(nn.Module):
     weight: torch.Tensor | None
     kept: torch.Tensor | None
     doubt: torch.Tensor
+    temperature: torch.Tensor | None
 
     def __init__(self, joint: nn.Module, tensors: Tensors) -> None:
         super().__init__()
         self.joint = joint
-        for name in ("factor", "bias", "weight", "kept", "doubt"):
+        for name in ("factor", "bias", "weight", "kept", "doubt", "temperature"):
             self.register_buffer(name, tensors.get(name))
 
     def forward(self, x: torch.Tensor) -> torch.Tensor:
@@ -50,6 +52,10 @@ class PersonalModel(nn.Module):
 
     def blend(self, logits: torch.Tensor, x: torch.Tensor) -> torch.Tensor:
         """The logits of the joint model for x -> those of this one."""
+        blended = self._uncalibrated(logits, x)
+        return blended if self.temperature is None else blended / self.temperature
+
+    def _uncalibrated(self, logits: torch.Tensor, x: torch.Tensor) -> torch.Tensor:
         blended = self.factor * logits + (self.bias if self.weight is None else Head(self.weight, self.bias)(x))
         if self.kept is None:
             return blended
@@ -79,7 +85,8 @@ def adapt(joint: torch.Tensor, own: OwnModel | None, train: torch.Tensor, val: t
         head = {"bias": head["bias"] + of_own * own.head.bias, "weight": of_own * own.head.weight}
     if val.dim() > 1:  # the neutral logit gets nothing
         head = {name: torch.cat([t, torch.zeros_like(t[:1])]) for name, t in head.items()}
-    return head | {"factor": factor.reshape(1).clone()} | _keeping(joint, parts @ average, train, val, balanced)
+    keeping = _keeping(joint, parts @ average, train, val, balanced)
+    return head | {"factor": factor.reshape(1).clone()} | keeping | _calibrated(joint, parts @ average, keeping, val)
 
 
 def folder_name(client: str, version: int) -> str:
@@ -92,7 +99,16 @@ def fits(tensors: Tensors, classes: int, dim: int | None) -> bool:
     shapes = {"factor": (1,), "bias": (classes,)} | ({"weight": (classes, dim)} if dim else {})
     counts = (classes, classes - 1)  # several labels have a neutral logit, which is no class
     with_kept = [{**shapes, "kept": (count,), "doubt": (1,)} for count in counts]
-    return {name: tuple(t.shape) for name, t in tensors.items()} in (shapes, *with_kept)
+    found = {name: tuple(t.shape) for name, t in tensors.items()}
+    return found.pop("temperature", (1,)) == (1,) and found in (shapes, *with_kept)
+
+
+def _calibrated(joint: torch.Tensor, blended: torch.Tensor, keeping: Tensors, val: torch.Tensor) -> Tensors:
+    """The temperature, if images have one class. joint, blended: scores (N, K) of models that have not seen `val`."""
+    if val.dim() > 1 or not len(val):
+        return {}
+    logits = _keep_classes(joint, blended, keeping["kept"], keeping["doubt"]) if keeping else blended
+    return {"temperature": torch.tensor([confidence(logits, val).temperature()])}
 
 
 def _keeping(

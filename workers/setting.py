@@ -58,6 +58,7 @@ class Setting:
     features: encodes images with the backbone. backbones: loads another backbone.
     statistics: with `model.inner_blocks`, the length of each vector of statistics that follows the embedding in a
     feature. It is only for methods with the trait of that name.
+    _flags: the model may have an outline of the training images, which all workers of the run can read.
     """
 
     experiment: experiment.Experiment
@@ -71,6 +72,7 @@ class Setting:
     features: Features | None = None
     backbones: Callable[[Choice], Features] | None = None
     statistics: tuple[int, ...] = ()
+    _flags: bool = False
 
     def with_backbone(self, backbone: Choice | None) -> "Setting":
         """The same classes with another backbone; None keeps this one. `model.fit` holds for it. Raises ConfigError."""
@@ -117,6 +119,7 @@ def agree(
         features=features,
         backbones=backbones or partial(_features, features.cache.folder),
         statistics=inner_blocks(features.backbone).statistics if agreed.experiment.model.inner_blocks else (),
+        _flags=agreed.flags,
     )
 
 

@@ -118,6 +118,7 @@ def load(
     plugins: Collection[str] = (),
     site: str | Path | None = None,
     version: int | None = None,
+    error_rate: float | None = None,
 ) -> Result:
     """The result of an earlier run, by its name or its folder.
 
@@ -125,6 +126,7 @@ def load(
     weights: the file with the weights of the backbone, if it is not where the run had it. plugins: those from outside
     Quorate (`package.module:Class`) that may be loaded. site: at a site, its site.yaml, if that is not in this folder.
     version: any stored one, also while the run goes on. What is not in `runs/NAME` is copied to `runs/NAME@VERSION`.
+    error_rate: in place of the run's `evaluate.error_rate`.
 
     Raises ConfigError if there is no result.
     """
@@ -132,7 +134,10 @@ def load(
     path, kept = (None if file is None else Path(file).expanduser() for file in (weights, site))
     found = find_result(Wanted(os.path.expanduser(str(run)), version, client=client, site=kept))
     folder = run_folder.find_folder(found.run)
-    return Result(folder, group=group, client=client, weights=path, plugins=plugins, best=found.best, site=kept)
+    return Result(
+        folder, group=group, client=client, weights=path, plugins=plugins, best=found.best, site=kept,
+        error_rate=error_rate,
+    )  # fmt: skip
 
 
 def compare(runs: str | Path | Result | Iterable[str | Path | Result]) -> Comparison:

@@ -32,6 +32,7 @@ if TYPE_CHECKING:
     from quorate.orchestrator.api.model import Model
     from quorate.orchestrator.export._open_model import Opened
     from quorate.orchestrator.reports.html.pictures import Picture
+    from quorate.workers.inference._answer import Answer
     from quorate.workers.inference.classifier import Classifier
 
 Row = dict[str, Any]
@@ -58,9 +59,10 @@ class Result:
         plugins: Collection[str] | None = (),
         best: bool = False,
         site: Path | None = None,
+        error_rate: float | None = None,
     ) -> None:
         """The parameters are those of `quorate.load`; plugins None: all may be loaded."""
-        self.folder, self._site = folder.absolute(), site
+        self.folder, self._site, self._error_rate = folder.absolute(), site, error_rate
         self._group, self._client, self._weights, self._plugins = group, client, weights, plugins
         self.is_best, self._adapter = best, run_folder.find_best(self.folder) if best else self.folder
         self._report = run_folder.read_report(self.folder / run_folder.REPORT)
@@ -104,7 +106,7 @@ class Result:
         self._check_unchanged()
         return Result(
             self.folder, group=self._group, client=self._client, weights=self._weights, plugins=self._plugins,
-            best=True, site=self._site,
+            best=True, site=self._site, error_rate=self._error_rate,
         )  # fmt: skip
 
     @property
@@ -251,17 +253,34 @@ class Result:
         """The probability of each class for each image, float32 (images, classes). Raises DataError."""
         import torch  # noqa: PLC0415
 
+        rows = [answer.probabilities for answer in self._answers(images, texts)]
+        return (torch.stack(rows) if rows else torch.zeros(0, len(texts or self._classifier.facts.classes))).numpy()
+
+    def answers(self, images: "Images", texts: Sequence[str] = ()) -> list[Row]:
+        """A row for each image, with the flags that say whether to trust it. Raises DataError, ConfigError.
+
+        class, probability: of the likeliest class; unfamiliar: the image is unlike the training images; unsure: the
+        model cannot keep its error rate at such images. A flag that the model does not have is None.
+        """
+        names = texts or self._classifier.facts.classes
+        return [
+            {"class": names[int(a.probabilities.argmax())], "probability": float(a.probabilities.max()),
+             "unfamiliar": a.unfamiliar, "unsure": a.unsure}
+            for a in self._answers(images, texts)
+        ]  # fmt: skip
+
+    def _answers(self, images: "Images", texts: Sequence[str]) -> "list[Answer]":
         from quorate.orchestrator.api.image_inputs import as_files  # noqa: PLC0415
         from quorate.workers.inference.classifier import Unreadable  # noqa: PLC0415
         from quorate.workers.standard_settings import standard_settings  # noqa: PLC0415
 
         with standard_settings(), TemporaryDirectory(prefix="quorate-") as folder:
-            rows, model = [], self._classifier.among(texts)
-            for found in model.classify(list(as_files(images, Path(folder)))):
+            answers, model = [], self._classifier.among(texts)
+            for found in model._answers(list(as_files(images, Path(folder)))):
                 if isinstance(found, Unreadable):
                     raise DataError(found.why)
-                rows.append(found)
-            return torch.stack(rows).numpy() if rows else torch.zeros(0, len(model.facts.classes)).numpy()
+                answers.append(found)
+            return answers
 
     @cached_property
     def model(self) -> "Model":
@@ -293,7 +312,7 @@ class Result:
         to = Path(folder).expanduser()
         bundle.export(
             str(self.folder), to, group=self._group, client=self._client, weights=self._weights, plugins=self._plugins,
-            best=self.is_best, onnx=onnx, site=self._site,
+            best=self.is_best, onnx=onnx, site=self._site, error_rate=self._error_rate,
         )  # fmt: skip
         return to
 
@@ -330,7 +349,7 @@ class Result:
         with standard_settings():
             opened = model_at(
                 self._adapter, group=self._group, client=self._client, site=self._site, weights=self._weights,
-                plugins=self._plugins,
+                plugins=self._plugins, error_rate=self._error_rate,
             )  # fmt: skip
         self._check_unchanged()
         return opened

@@ -28,7 +28,7 @@ def export(
     with result_folder(wanted := Wanted(run, **choice)) as found:
         personal = bundle.export(
             found.run, to, group=group, client=wanted.client, weights=weights, plugins=plugins, best=found.best,
-            site=wanted.site, onnx=onnx,
+            site=wanted.site, onnx=onnx, error_rate=wanted.error_rate,
         )  # fmt: skip
     click.echo(f"{to}/ holds {', '.join(sorted(p.name for p in to.iterdir()))}")
     if personal:

@@ -18,9 +18,11 @@ if TYPE_CHECKING:
 VERSION = click.option(
     "--version", type=click.IntRange(0), metavar="N", help="Use this stored version, also while the run goes on."
 )
+_ERROR_RATE = click.option(
+    "--error-rate", type=float, metavar="SHARE", help="Keep this one, e.g. 0.02, in place of evaluate.error_rate."
+)
 
-
-MODEL = together(BEST, VERSION, GROUP, CLIENT, SITE, WEIGHTS, PLUGIN)
+MODEL = together(BEST, VERSION, GROUP, CLIENT, SITE, WEIGHTS, PLUGIN, _ERROR_RATE)
 """The options that choose a model. A command passes those that it does not name on to `Wanted`."""
 
 

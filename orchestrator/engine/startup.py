@@ -199,7 +199,10 @@ class Startup:
         if len(classes) < least:
             raise RunFailed(f"run {self.run}: the sites have {len(classes)} class, at least {least} are needed")
         split, earlier = (None, self._earlier) if experiment.sites else (descriptions[0].split, None)
-        return Setting(experiment=experiment, classes=classes, fingerprint=prints[0], split=split, earlier=earlier)
+        flags = self.plan.method._has_outline and all(d.flags for d in descriptions)
+        return Setting(
+            experiment=experiment, classes=classes, fingerprint=prints[0], split=split, earlier=earlier, flags=flags
+        )
 
     def init(self, setting: BlobRef, descriptions: tuple[Description, ...]) -> State:
         """Version 0: the tensors of each group and its clients. A worker makes it because workers have the backbone."""

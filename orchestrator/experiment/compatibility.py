@@ -33,6 +33,8 @@ def _objective(plan: Plan) -> Iterator[str]:
         yield "a run on captions has no classes; leave out model.classes"
     if (e.objective, e.method.params.get("loss")) in (("multi_label", "contrastive"), ("captions", "cross_entropy")):
         yield f"objective {e.objective} has a loss of its own; leave out method.params.loss"
+    if e.evaluate.error_rate and not plan.method._is_calibrated(e.objective):
+        yield "evaluate.error_rate needs one class per image and one model for all clients; use method logistic"
 
 
 def _updates(plan: Plan) -> Iterator[str]:

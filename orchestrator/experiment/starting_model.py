@@ -18,7 +18,7 @@ from quorate.schemas.messages import ALL, VISITORS
 from quorate.schemas.names import reading, unknown_names
 from quorate.schemas.splits import EarlierRun, SplitChanges, SplitRecord
 from quorate.workers.inference.adapter_file import Adapter, by_group, of_group
-from quorate.workers.method import SOLVER, Method, State
+from quorate.workers.method import _FAMILIAR, SOLVER, Method, State
 from quorate.workers.methods._visitors import needs_statistics
 from quorate.workers.plugins import plugin_class
 from quorate.workers.tensors import Tensors
@@ -123,9 +123,9 @@ def with_model(state: State, adapter: Adapter, agreed: Setting, method: Method) 
         found = {
             name: _with_new_classes(tensor, initial.get(name, tensor), adapter.facts.classes, agreed.classes or ())
             for name, tensor in _model_for(group, earlier).items()
-            if not name.startswith(SOLVER)
+            if not name.startswith((SOLVER, _FAMILIAR))
         }
-        found |= {name: tensor for name, tensor in initial.items() if name.startswith(SOLVER)}
+        found |= {name: tensor for name, tensor in initial.items() if name.startswith((SOLVER, _FAMILIAR))}
         if method.traits.inner_blocks and not adapter.facts.inner_blocks:  # these add nothing to the model yet
             found |= {name: tensor for name, tensor in initial.items() if needs_statistics(name)}
         if problem := _other_form(initial, found, moments):

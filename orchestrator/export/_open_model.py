@@ -10,7 +10,7 @@ from quorate.infra import settings
 from quorate.orchestrator.export.client_model import chosen, has_personal_models
 from quorate.orchestrator.export.result_lookup import Wanted, find_result
 from quorate.orchestrator.storage import run_folder
-from quorate.workers.inference.adapter_file import Adapter, with_weights
+from quorate.workers.inference.adapter_file import Adapter, _with_error_rate, with_weights
 from quorate.workers.inference.classifier import Classifier, classifier
 
 
@@ -39,23 +39,30 @@ def open_model(
     with TemporaryDirectory(prefix="quorate-") as parent:
         found = find_result(wanted, Path(parent))
         path = run_folder.find_best(Path(found.run)) if found.best else Path(found.run)
-        opened = model_at(path, group=group, client=wanted.client, site=wanted.site, weights=weights, plugins=plugins)
+        opened = model_at(
+            path, group=group, client=wanted.client, site=wanted.site, weights=weights, plugins=plugins,
+            error_rate=wanted.error_rate,
+        )  # fmt: skip
         yield replace(opened, notes=(found.note, *opened.notes)) if found.note else opened
 
 
 def model_at(
     path: Path, *, group: str | None, client: str | None, site: Path | None, weights: Path | None,
-    plugins: Collection[str] | None,
+    plugins: Collection[str] | None, error_rate: float | None,
 ) -> Opened:  # fmt: skip
     """The model in a file or folder on this disk. The arguments are those of `chosen`. Raises ConfigError."""
-    adapter = chosen(path, group, client, plugins, site)
+    adapter = _with_error_rate(chosen(path, group, client, plugins, site), error_rate)
     model = classifier(with_weights(adapter, weights), settings.read().cache, plugins)
-    return Opened(model, adapter, run_folder.find_adapter(path).parent, tuple(_notes(adapter, plugins)))
+    return Opened(model, adapter, run_folder.find_adapter(path).parent, tuple(_notes(model, plugins)))
 
 
-def _notes(adapter: Adapter, plugins: Collection[str] | None) -> Iterator[str]:
-    facts = adapter.facts
+def _notes(model: Classifier, plugins: Collection[str] | None) -> Iterator[str]:
+    facts = model.facts
     if facts.client is None and has_personal_models(facts.method.name, plugins):
         yield f"this is the shared model, but {facts.method.name} trains personal ones: --client takes one"
     if facts.client is None and facts.inner_blocks:
         yield "this model is for the owners that trained it; for images of another site, add --group visitors"
+    if "unfamiliar" not in model._flags.names:
+        yield "this model has no flag for unfamiliar images: it classifies any image (see docs/doubt.md)"
+    if facts.doubt and facts.doubt.why_no_promise:
+        yield f"this model is unsure of every image: {facts.doubt.why_no_promise}"

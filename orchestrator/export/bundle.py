@@ -47,11 +47,18 @@ config = json.loads((here / "config.json").read_text(encoding="utf-8"))
 classes, thresholds = config["classes"], config.get("thresholds")
 clip, preprocess = open_clip.create_model_from_pretrained({backbone}){activation}
 adapter = torch.export.load(here / "adapter.pt2").module()  # {input} -> {output}
+flags = torch.export.load(here / "flags.pt2").module() if config["flags"] else lambda x, probabilities: {{}}
 {texts}
-def classify(path):
+def answer(path):
+    """The probabilities of the classes, and each flag of the model by name."""
     image = preprocess(decode(path.read_bytes()))[None]
     with torch.no_grad():
-        return {result}[0].tolist()
+        x = {argument}
+        probabilities = {result}
+        return probabilities[0].tolist(), {{name: bool(flag) for name, flag in flags(x, probabilities).items()}}
+
+def classify(path):
+    return answer(path)[0]
 
 for stream in (sys.stdout, sys.stderr):
     stream.reconfigure(errors="backslashreplace")  # for letters that the console cannot show
@@ -59,7 +66,7 @@ images, others = find_images(sys.argv[1:])
 unreadable = 0
 for path in images:
     try:
-        probabilities = classify(path)
+        probabilities, flagged = answer(path)
     except (OSError, ValueError) as error:
         unreadable += 1
         print(f"cannot read {{path}}: {{error}}", file=sys.stderr)
@@ -70,7 +77,7 @@ for path in images:
     if thresholds:
         labels = [label for label, p, least in zip(classes, probabilities, thresholds) if p > least]
         cells.append(f"labels: {{', '.join(labels) or 'none'}}")
-    print(path, *cells, sep="  ")
+    print(path, *cells, *(name for name in flagged if flagged[name]), sep="  ")
 for path in others:
     print(f"skipped, not an image: {{path}}", file=sys.stderr)
 if unreadable:
@@ -111,11 +118,13 @@ INPUT = {
 def export(
     run: str, to: Path, *, group: str | None = None, client: str | None = None, weights: Path | None = None,
     plugins: Collection[str] | None = (), best: bool = False, onnx: bool = False, site: Path | None = None,
+    error_rate: float | None = None,
 ) -> str:  # fmt: skip
     """Write the folder completely or not at all; a sentence on personal models, if the method has them.
 
     client: whose model to export, instead of the shared one and all personal ones. plugins, site: see `chosen`.
-    best: the best version by validation instead of the last one. onnx: add model.onnx. Raises ConfigError, OSError.
+    best: the best version by validation instead of the last one. onnx: add model.onnx.
+    error_rate: in place of the run's. Raises ConfigError, OSError.
     """
     folder = run_folder.find_folder(run)
     if to.exists():
@@ -123,7 +132,9 @@ def export(
     if onnx:
         onnx_model.require_libraries()
     source = run_folder.find_best(folder) if best else folder
-    opened = model_at(source, group=group, client=client, site=site, weights=weights, plugins=plugins)
+    opened = model_at(
+        source, group=group, client=client, site=site, weights=weights, plugins=plugins, error_rate=error_rate
+    )
     adapter, model = opened.adapter, opened.classifier
     report, events = read_report(folder / "report.json"), read_journal(folder)
     environment, tag, fit = settings.read(), _export.tag(adapter.facts.backbone), adapter.facts.fit
@@ -179,11 +190,13 @@ def _write(folder: Path, adapter: Adapter, model: Classifier, arguments: str, li
     facts = _shown(adapter.facts)
     config = facts.model_dump(mode="json")
     config |= {"feature_size": model._image_features.backbone.dim, "logit_scale": model.features.scale()}
-    config["inner_block_numbers"] = model._blocks
+    config |= {"inner_block_numbers": model._blocks, "flags": model._flags.names}
     config["preprocess"] = _export.preprocessing(model.features.backbone)
     config["lineage"] = lineage
     folder.mkdir(parents=True, exist_ok=True)
     (folder / "adapter.pt2").write_bytes(model.program())
+    if model._flags.names:
+        (folder / "flags.pt2").write_bytes(model._flags_program())
     (folder / run_folder.ADAPTER).write_bytes(adapter_file.serialise(facts, adapter.tensors))
     (folder / "config.json").write_text(json.dumps(config, indent=2, ensure_ascii=False) + "\n", encoding="utf-8")
     (folder / "load.py").write_text(_program(model, arguments), encoding="utf-8")
@@ -194,16 +207,16 @@ def _write(folder: Path, adapter: Adapter, model: Classifier, arguments: str, li
 def _program(model: Classifier, arguments: str) -> str:
     """The text of load.py."""
     content, argument = INPUT[model.module.cached]
-    parts = {"usage": "", "output": "probabilities", "texts": "", "result": f"adapter({argument})"}
+    parts = {"usage": "", "output": "probabilities", "texts": "", "result": "adapter(x)"}
     if model.facts.objective == "captions":
         parts = {
             "usage": model_card.TEXTS_USAGE,
             "output": "embeddings",
             "texts": TEXTS.format(name=arguments.partition(", pretrained=")[0]),
-            "result": f"(adapter({argument}) @ texts.T).softmax(dim=1)",
+            "result": "(adapter(x) @ texts.T).softmax(dim=1)",
         }
     activation = TANH if _export.needs_tanh(model.features.backbone) else ""
-    return LOAD.format(backbone=arguments, activation=activation, input=content, **parts)
+    return LOAD.format(backbone=arguments, activation=activation, input=content, argument=argument, **parts)
 
 
 def _shown(facts: AdapterFacts) -> AdapterFacts:

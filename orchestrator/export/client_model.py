@@ -15,6 +15,7 @@ from quorate.orchestrator.storage.commits import Commits
 from quorate.orchestrator.storage.journal import read_journal
 from quorate.orchestrator.storage.outages import warn_once
 from quorate.orchestrator.storage.snapshots import is_snapshot
+from quorate.schemas._doubt import Doubt
 from quorate.schemas.adapter import PERSONAL, PRIVATE
 from quorate.schemas.errors import BlobError, CodecError, ConfigError, StoreError
 from quorate.schemas.evaluations import Evaluations
@@ -198,6 +199,8 @@ def personal_adapters(
 
 def _personal(adapter: Adapter, client: str, state: Tensors, prefix: str = PRIVATE) -> Adapter:
     tensors = adapter.tensors | {f"{prefix}{name}": t for name, t in state.items()}
-    thresholds = () if prefix == PERSONAL else adapter.facts.thresholds  # they were chosen for other probabilities
-    changes = {"client": client, "sha256": fingerprint(tensors), "thresholds": thresholds}
+    changes: dict[str, object] = {"client": client, "sha256": fingerprint(tensors)}
+    if prefix == PERSONAL:  # only the distances do not depend on the joint model's probabilities
+        doubt = adapter.facts.doubt
+        changes |= {"thresholds": (), "doubt": doubt and Doubt(unfamiliar_from=doubt.unfamiliar_from)}
     return _on_its_backbone(Adapter(adapter.facts.model_copy(update=changes), tensors))

@@ -29,13 +29,17 @@ LARGEST = 8 * 2**30
 
 @dataclass(frozen=True)
 class Wanted:
-    """What a command asks for. run: a name, a folder or an adapter file. site: its site.yaml, if it is not here."""
+    """What a command asks for. run: a name, a folder or an adapter file. site: its site.yaml, if it is not here.
+
+    error_rate: in place of the one that its run has named.
+    """
 
     run: str
     version: int | None = None
     best: bool = False
     client: str | None = None
     site: Path | None = None
+    error_rate: float | None = None
 
 
 @dataclass(frozen=True)

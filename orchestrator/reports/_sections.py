@@ -7,7 +7,7 @@ them, write a function that returns a `Section`, and name it in `sections`.
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
-from quorate.orchestrator.reports import _sentences, _tables
+from quorate.orchestrator.reports import _doubt, _sentences, _tables
 from quorate.orchestrator.reports._tables import Rows
 from quorate.schemas.report import Report
 
@@ -42,7 +42,7 @@ TERMINAL = Room()
 
 def sections(report: Report, room: Room = TERMINAL) -> list[Section]:
     """The sections that have something to say, in the order in which they are shown."""
-    made = (make(report, room) for make in (_failures, _joining, _earlier))
+    made = (make(report, room) for make in (_failures, _reliability, _joining, _earlier))
     return [section for section in made if section.sentences or section.table or section.details]
 
 
@@ -55,6 +55,14 @@ def warnings(report: Report, most: int) -> Iterator[str]:
 
 def _failures(report: Report, room: Room) -> Section:
     return Section("failures", "Where the model fails", list(_sentences.failures(report)))
+
+
+def _reliability(report: Report, room: Room) -> Section:
+    key, title = "reliability", "How sure is the model?"
+    if (found := report.reliability) is None:
+        return Section(key, title)
+    details = list(_doubt.details(found, room.rows))
+    return Section(key, title, list(_doubt.sentences(found)), details=details, note=_doubt.MEANING)
 
 
 def _joining(report: Report, room: Room) -> Section:

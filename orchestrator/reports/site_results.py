@@ -15,7 +15,7 @@ from quorate.workers.governance.site_file import site_here
 SCORES = ("zero_shot", "alone", "joint", "personal")
 COUNTS = {
     "predictions", "zero_shot_predictions", "validation_predictions", "personal_predictions", "baselines",
-    "comparisons", "class_changes",
+    "comparisons", "class_changes", "doubt", "margins",
 }  # fmt: skip
 
 

@@ -6,6 +6,7 @@ from typing import Any
 
 from quorate.schemas import events as kinds
 from quorate.schemas._questions import Answers
+from quorate.schemas._reliability import ReportedDoubt
 from quorate.schemas.errors import RunFailed
 from quorate.schemas.evaluations import Evaluations
 from quorate.schemas.events import AcceptedEvent, AnsweredEvent, AskedEvent, ClosedEvent, Update, of_type
@@ -80,6 +81,7 @@ def scores_at(evaluations: Evaluations, version: int) -> dict[str, Any]:
         "scores": evaluations.scores(version),
         "classes": evaluations.class_scores(version),
         "confusion": evaluations.confusion(version),
+        "reliability": ReportedDoubt(evaluations, version).for_report(),
     }
 
 

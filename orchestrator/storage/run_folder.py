@@ -16,6 +16,7 @@ from quorate.infra import files
 from quorate.orchestrator.storage.commits import LARGEST
 from quorate.orchestrator.storage.journal import FILE as JOURNAL
 from quorate.orchestrator.storage.journal import read_beginning, read_ends
+from quorate.schemas._reliability import ReportedDoubt
 from quorate.schemas.adapter import AdapterFacts
 from quorate.schemas.base import canonical
 from quorate.schemas.errors import ConfigError
@@ -126,9 +127,8 @@ def adapter_file(
     from quorate.workers.tensors import fingerprint  # noqa: PLC0415
 
     described, tensors = first(events, DescribedEvent), flatten_groups(version.tensors)
-    classes = (
-        Evaluations(events).class_scores(version.number) if experiment.get("evaluate", {}).get("thresholds") else ()
-    )
+    evaluations = Evaluations(events)
+    classes = evaluations.class_scores(version.number) if experiment.get("evaluate", {}).get("thresholds") else ()
     facts = AdapterFacts(
         **_chosen_in(experiment),
         objective=experiment.get("objective", "single_label"),
@@ -142,6 +142,7 @@ def adapter_file(
         sha256=fingerprint(tensors),
         thresholds=tuple(c.threshold.probability for c in classes if c.threshold),
         inner_blocks=bool(experiment["model"].get("inner_blocks")) and any(map(needs_statistics, tensors)),
+        doubt=ReportedDoubt(evaluations, version.number).for_model(),
     )
     return facts, serialise(facts, tensors)
 

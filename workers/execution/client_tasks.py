@@ -4,7 +4,6 @@ Clients are trained together where the method allows it, and one that fails does
 client depends neither on the worker nor on the attempt.
 """
 
-import math
 import time
 from collections import ChainMap
 from collections.abc import Callable, Iterator, Sequence
@@ -18,24 +17,28 @@ import torch
 from torch import nn
 
 from quorate.schemas.errors import BlobCorrupt, BlobMissing, CodecError, ConfigError, DataError, Refused
-from quorate.schemas.messages import _EARLIER, BlobRef, ClientResult, ClientSlot, Task
+from quorate.schemas.messages import _EARLIER, ClientResult, ClientSlot, Task
 from quorate.schemas.privacy import Enrolment
 from quorate.workers.data.images import Indices
 from quorate.workers.data.lazy_images import images_used
 from quorate.workers.data.owners import Owner, Owners
+from quorate.workers.data.train_test_split import Parts
 from quorate.workers.device import CPU
+from quorate.workers.execution._certifying import choosing_places
+from quorate.workers.execution._doubt_sums import with_doubt
 from quorate.workers.execution._pairing import units_in_test
 from quorate.workers.execution._questions import Questions
+from quorate.workers.execution._ready import Ready, finite, result_of
 from quorate.workers.execution.blob_client import BlobClient
 from quorate.workers.execution.evaluation import Evaluation, Scored, pooled
 from quorate.workers.execution.failures import failure_code, is_timeout, public_message, redact_urls
 from quorate.workers.execution.private_state import PrivateStore
 from quorate.workers.execution.resources import Resources, concatenate, select
-from quorate.workers.method import Client, Examples, Method, Update
+from quorate.workers.inference._familiar import Distance, distance_of
+from quorate.workers.method import _FAMILIAR, Client, Examples, Method, Update
 from quorate.workers.methods._visitors import OnEmbedding, visitors_model
 from quorate.workers.pipeline import (
     Codec,
-    Label,
     Transform,
     encode_update,
     expected_size,
@@ -134,15 +137,19 @@ class ClientTask:
         with one_thread():
             if first := next(iter(clients), None):
                 results[first] = pooled(results[first], list(clients.values()), self.setting.experiment.evaluate)
+            if self.method._is_calibrated(self.setting.experiment.objective):
+                results |= with_doubt(results, clients, self.setting.experiment)
             self._compare(clients, results)
         self.keep(list(results.values()))
+        if self.setting.experiment.privacy or not self.setting.experiment.evaluate.per_class:
+            results = {client: result._without_doubt() for client, result in results.items()}
         yield from map(without_scores, results.values()) if self._protects_units else results.values()
 
     @one_thread()  # if other processes are busy, two threads that wait for each other take ten times as long as one
-    def _train(self, slots: Sequence[ClientSlot], finish: Callable[["_Ready", Update], T]) -> list[T | ClientResult]:
+    def _train(self, slots: Sequence[ClientSlot], finish: Callable[[Ready, Update], T]) -> list[T | ClientResult]:
         """For each client what `finish` makes of its update, or the result that says why it failed."""
         results: dict[str, T | ClientResult] = {}
-        ready: list[_Ready] = []
+        ready: list[Ready] = []
         for slot in slots:
             try:
                 ready.append(self._prepare(slot))
@@ -171,10 +178,10 @@ class ClientTask:
         failed = public_message(error, self.resources.site)
         return ClientResult(client=slot.client, failed=failed, unreadable=isinstance(error, DataError))
 
-    def _prepare(self, slot: ClientSlot) -> "_Ready":
+    def _prepare(self, slot: ClientSlot) -> Ready:
         """Read what a client trains on. Raises DataError."""
         owners = self._training_owners(slot)
-        owned = [(owner.parts, *self._examples(owner)) for owner in owners]
+        owned = [(self._parts_in_training(owner), *self._examples(owner)) for owner in owners]
         private, metrics = self._read_private(slot)
         groups = training_groups(self.setting.experiment, owners[0])
         client = Client(
@@ -184,7 +191,11 @@ class ClientTask:
             private=on_device(of_method(private), self.device), group=self.task.group,
             groups=None if groups is None else groups.to(self.device),
         )  # fmt: skip
-        return _Ready(slot, client, private, metrics, sum(encodes for *_, encodes in owned))
+        return Ready(slot, client, private, metrics, sum(encodes for *_, encodes in owned))
+
+    def _parts_in_training(self, owner: Owner) -> Parts:
+        """Without the validation images that certify an error rate."""
+        return replace(owner.parts, val=owner.parts.val[choosing_places(owner, self.setting.experiment).numpy()])
 
     def _examples(self, owner: Owner) -> tuple[Examples, int]:
         """The owner's examples in the form that the method needs, and how many images had to be encoded for them."""
@@ -207,7 +218,7 @@ class ClientTask:
             raise ConfigError(f"{name} trains on the images of all owners at once, which no site has")
         return [self.resources.available(owner, self._modified) for owner in self._owners.clients.values()]
 
-    def _upload(self, ready: "_Ready", update: Update) -> ClientResult:
+    def _upload(self, ready: Ready, update: Update) -> ClientResult:
         """Encode and upload a client's update."""
         update = replace(update, tensors=on_device(update.tensors, CPU), private=on_device(update.private, CPU))
         codec, transforms = self._encoding
@@ -223,9 +234,9 @@ class ClientTask:
         # An earlier attempt may have died between its upload and its report. What it uploaded counts.
         data = write_update(encoded.packed, label)
         ref, stored = self.blobs.upload(ready.slot.outputs["update"], data)
-        return _result(ready.slot.client, label if stored is data else read_label(stored), ref, ref.size)
+        return result_of(ready.slot.client, label if stored is data else read_label(stored), ref, ref.size)
 
-    def _row(self, ready: "_Ready", update: Update) -> Row:
+    def _row(self, ready: Ready, update: Update) -> Row:
         return Row(ready.label(update, None), on_device(update.tensors, CPU))
 
     @one_thread()
@@ -237,7 +248,7 @@ class ClientTask:
             data = write_stack(rows, self._encoding[0], generator(self.task.seed, self.task.base, "codec"))
             ref, stored = self.blobs.upload(self.task.outputs["updates"], data)
             for label in [row.label for row in rows] if stored is data else read_labels(stored):
-                results[label.client] = _result(label.client, label, ref, ref.size // len(done))
+                results[label.client] = result_of(label.client, label, ref, ref.size // len(done))
         return [results[slot.client] for slot in self.task.clients if slot.client in results]
 
     def _evaluate(self, slot: ClientSlot) -> tuple[ClientResult, Evaluation]:
@@ -251,7 +262,7 @@ class ClientTask:
         first = self._earlier_model if slot.client in self._owners.clients else None
         boxes: list[Any] = [box for box in (model, first) if hasattr(box, "queries")]  # black boxes
         queries = sum(box.queries for box in boxes)
-        test, val = (self._score(model, examples, part) for part in (owner.parts.test, owner.parts.val))
+        test, val = (self._score(model, examples, part, self._distance) for part in (owner.parts.test, owner.parts.val))
         test = replace(test, units=units_in_test(owner))
         earlier = None if first is None else self._score(first, examples, owner.parts.test)
         if boxes:
@@ -265,19 +276,22 @@ class ClientTask:
             encodes += more
             zero_shot = OnEmbedding(Cosine(self.setting.texts, self.setting.scale), self.setting.dim)
             before = self._score(zero_shot, features, owner.parts.test)
-        found = Evaluation(owner, examples.y[torch.from_numpy(owner.parts.train)], val, test, before, earlier)
+        train = examples.y[torch.from_numpy(owner.parts.train)]
+        choosing = choosing_places(owner, self.setting.experiment)
+        found = Evaluation(owner, train, val, test, before, earlier, choosing)
         counted = self.setting.experiment.evaluate.per_class
         result = ClientResult(
-            client=slot.client, metrics=_finite(found.metrics()) | metrics, encodes=encodes, comparisons=found.change(),
+            client=slot.client, metrics=finite(found.metrics()) | metrics, encodes=encodes, comparisons=found.change(),
             predictions=test.predictions if counted else None,
             zero_shot_predictions=before.predictions if counted and before else None,
         )  # fmt: skip
         return result, found
 
     @one_thread()
-    def _score(self, model: nn.Module, examples: Examples, part: Indices) -> Scored:
+    def _score(self, model: nn.Module, examples: Examples, part: Indices, distance: Distance | None = None) -> Scored:
         chosen = select(examples, part)
-        return Scored(logits_of(model, chosen.to(self.device)).cpu(), chosen.y)
+        distances = distance(chosen.x) if distance else None
+        return Scored(logits_of(model, chosen.to(self.device)).cpu(), chosen.y, _distances=distances)
 
     def _compare(self, clients: dict[str, Evaluation], results: dict[str, ClientResult]) -> None:
         """Add to the results what the verdict needs, and the personal models."""
@@ -339,6 +353,12 @@ class ClientTask:
         return self._personal({})
 
     @cached_property
+    def _distance(self) -> Distance | None:
+        """From the training images, if the model has their outline. It is on the CPU."""
+        outline = {name: t.cpu() for name, t in self.incoming.items() if name.startswith(_FAMILIAR)}
+        return distance_of(outline, (self.setting.dim, *self.setting.statistics))
+
+    @cached_property
     def _earlier_model(self) -> nn.Module | None:
         """Version 0, if the run may end here and has started from another one."""
         if not (self._may_be_last and _EARLIER in self.task.inputs):
@@ -362,30 +382,3 @@ class ClientTask:
         experiment, allowed = self.setting.experiment, self.resources.allowed
         codec: Codec = load("quorate.workers.codecs", experiment.codec, allowed=allowed)
         return codec, [load("quorate.workers.transforms", c, allowed=allowed) for c in experiment.transforms]
-
-
-@dataclass(frozen=True)
-class _Ready:
-    """A client ready to train. private: its whole private state, with the parts of codec and transforms."""
-
-    slot: ClientSlot
-    client: Client
-    private: Tensors
-    metrics: dict[str, float]
-    encodes: int
-
-    def label(self, update: Update, private: BlobRef | None) -> Label:
-        """The label of its update. private: where its next private state is."""
-        encodes = self.encodes + images_used(self.client.train.x)
-        return Label(self.slot.client, update.weight, _finite(update.metrics) | self.metrics, private, encodes)
-
-
-def _result(client: str, label: Label, update: BlobRef, payload_bytes: int) -> ClientResult:
-    return ClientResult(
-        client=client, update=update, private=label.private, weight=label.weight, metrics=label.metrics,
-        payload_bytes=payload_bytes, encodes=label.encodes,
-    )  # fmt: skip
-
-
-def _finite(metrics: dict[str, float]) -> dict[str, float]:
-    return {name: value for name, value in metrics.items() if math.isfinite(value)}

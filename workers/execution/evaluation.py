@@ -34,11 +34,17 @@ class Scored:
     """What a model makes of some images. logits: (N, classes). y: as in `Examples`.
 
     units: (N,), numbers below N that images of one group, and copies, share. None: each image stands by itself.
+    _distances: (N,), from the training images, if the model has their outline.
     """
 
     logits: torch.Tensor
     y: torch.Tensor
     units: torch.Tensor | None = None
+    _distances: torch.Tensor | None = None
+
+    def _take(self, places: torch.Tensor) -> "Scored":
+        """The logits and the labels of some of the images."""
+        return Scored(self.logits[places], self.y[places])
 
     @property
     def unit_numbers(self) -> torch.Tensor:
@@ -66,6 +72,7 @@ class Evaluation:
 
     train: the labels of the training images. zero_shot: the frozen backbone on the test images, if it is asked for.
     earlier: version 0 on the test images, at the end of a run with `start_from`.
+    _choosing: the places of the validation images that may choose the model; None for all.
     """
 
     owner: Owner
@@ -74,11 +81,16 @@ class Evaluation:
     test: Scored
     zero_shot: Scored | None
     earlier: Scored | None = None
+    _choosing: torch.Tensor | None = None
+
+    @property
+    def _validation(self) -> Scored:
+        return self.val if self._choosing is None else self.val._take(self._choosing)
 
     def metrics(self) -> dict[str, float]:
         """Accuracies and numbers of images. An accuracy without images is nan."""
         tail = _is_rare(self.test.y, self.train)
-        right = {"accuracy": self.test.right, "tail": self.test.right[tail], "validation": self.val.right}
+        right = {"accuracy": self.test.right, "tail": self.test.right[tail], "validation": self._validation.right}
         if self.zero_shot:
             right |= {"zero_shot": self.zero_shot.right, "tail_zero_shot": self.zero_shot.right[tail]}
         images = {"examples": float(len(tail)), "tail_examples": float(tail.sum())}
@@ -102,7 +114,7 @@ def pooled(result: ClientResult, clients: Sequence[Evaluation], spec: Evaluate) 
             sums[name] = own.model_copy(update={"histograms": histograms(whole.logits, whole.y)})
     if spec.per_class and after and (earlier := _joined([c.earlier for c in clients])):
         sums["class_changes"] = _class_changes(earlier, after)
-    if spec.counts_validation and (val := _joined([c.val for c in clients])):
+    if spec.counts_validation and (val := _joined([c._validation for c in clients])):
         ranks = spec.thresholds or spec.score == "auc"
         sums["validation_predictions"] = count_predictions(val.logits, val.y, with_histograms=ranks)
     return result.model_copy(update=sums)

@@ -32,7 +32,7 @@ from quorate.schemas.messages import (
     Task,
     TaskFailure,
     TaskReference,
-    knows_stacks,
+    _is_since,
     read_message,
     to_loop,
 )
@@ -290,7 +290,6 @@ class Worker:
             training = [name for name, owner in owners.clients.items() if len(owner.parts.train)]
             self._gate.admit_owners((owners.clients | owners.held_out).values(), training)
         encode_before_joining(task, owners, self._resources)
-        is_old_loop = sender == "" or (sender or "").startswith(("0.2.", "0.3."))
         description = Description(
             site=self.site.name if self.site else None,
             clients={name: split_of(owner) for name, owner in owners.clients.items()},
@@ -299,9 +298,10 @@ class Worker:
             skipped=len(owners.skipped),
             domains=shared_domains(owners, self.site.data if self.site else None),
             fingerprint=self._resources.features(experiment.model.backbone).backbone.fingerprint,
-            split=None if is_old_loop else record,
+            split=record if _is_since(sender, 4) else None,
             split_changes=changes,
-            stacks=not self.site and experiment.rounds.clients_per_task > 1 and knows_stacks(sender),
+            stacks=not self.site and experiment.rounds.clients_per_task > 1 and _is_since(sender, 7),
+            flags=_is_since(sender, 9),
         )
         uploaded, _ = self._blobs.upload(task.outputs["description"], canonical(description))
         return TaskOutput(outputs={"description": uploaded})

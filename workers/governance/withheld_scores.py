@@ -20,6 +20,7 @@ def allowed_part(result: ClientResult, policy: Policy) -> ClientResult:
     """The result of an evaluation as it may leave."""
     if policy.per_class and policy.min_count == 1:
         return result
+    result = result._without_doubt()  # its histograms have bins with a single image
     counted: dict[str, Predictions] = {name: found for name in PER_CLASS if (found := getattr(result, name))}
     metrics, rare = dict(result.metrics), result.metrics.get("tail_examples", 0)
     if not policy.per_class or any(map(policy.is_too_few, (rare, metrics.get("examples", 0) - rare))):

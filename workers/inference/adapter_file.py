@@ -66,7 +66,8 @@ def of_group(adapter: Adapter, group: str | None) -> Adapter:
     """
     if group == VISITORS and adapter.facts.inner_blocks and adapter.facts.client is None:
         tensors = on_embedding(adapter.tensors)
-        changes = {"inner_blocks": False, "sha256": fingerprint(tensors), "thresholds": ()}  # those were the owners'
+        of_owners = {"inner_blocks": False, "thresholds": (), "doubt": None}
+        changes = of_owners | {"sha256": fingerprint(tensors)}
         return Adapter(adapter.facts.model_copy(update=changes), tensors)
     models = by_group(adapter)
     groups = [] if set(models) == {ALL} else sorted(models)
@@ -101,6 +102,20 @@ def with_weights(adapter: Adapter, weights: Path | None) -> Adapter:
         del params["model"]
     backbone = Choice(name=name, params={**params, "weights": str(weights.absolute())})
     return Adapter(adapter.facts.model_copy(update={"backbone": backbone}), adapter.tensors)
+
+
+def _with_error_rate(adapter: Adapter, error_rate: float | None) -> Adapter:
+    """The adapter with another error rate than that of its run. None keeps that one. Raises ConfigError."""
+    if error_rate is None:
+        return adapter
+    if not 0 < error_rate < 1:
+        raise ConfigError(f"the error rate {error_rate:g} is not between 0 and 1", hint="write 0.05 for 5 %")
+    doubt = adapter.facts.doubt
+    if doubt is None or doubt.error_rate is None:
+        hint = f"train with evaluate.error_rate: {error_rate:g}, and name neither a client nor visitors"
+        raise ConfigError("no images were set aside to certify an error rate of this model", hint=hint)
+    facts = adapter.facts.model_copy(update={"doubt": doubt.model_copy(update={"error_rate": error_rate})})
+    return Adapter(facts, adapter.tensors)
 
 
 def serialise(facts: AdapterFacts, tensors: Tensors) -> bytes:

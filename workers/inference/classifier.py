@@ -2,7 +2,7 @@
 
 import io
 from collections.abc import Collection, Iterator, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
@@ -24,6 +24,8 @@ from quorate.workers.data.features import Features
 from quorate.workers.data.lazy_images import LazyImages, in_batches
 from quorate.workers.device import CPU, within_memory
 from quorate.workers.inference._answer import Answer
+from quorate.workers.inference._familiar import distance_of
+from quorate.workers.inference._flags import Flags
 from quorate.workers.inference.adapter_file import Adapter
 from quorate.workers.method import Method
 from quorate.workers.models._inner_blocks import inner_blocks
@@ -44,19 +46,23 @@ class Probabilities(nn.Module):
     Features are rounded to half precision first, like those that the adapter was trained on. cached: if false, the
     input is preprocessed images, float32 (B, 3, H, W), which are not rounded. With several labels each class has a
     probability of its own. With captions there are no classes, and the result is the embedding (B, D) whose product
-    with the unit feature of a text is its logit.
+    with the unit feature of a text is its logit. temperature: divides the logits of a single label.
     """
 
-    def __init__(self, logits: nn.Module, *, cached: bool = True, objective: Objective = "single_label") -> None:
+    def __init__(
+        self, logits: nn.Module, *, cached: bool = True, objective: Objective = "single_label", temperature: float = 1.0
+    ) -> None:
         super().__init__()
-        self.logits, self.cached, self.objective = logits, cached, objective
+        self.logits, self.cached, self.objective, self._temperature = logits, cached, objective, temperature
 
     def forward(self, x: torch.Tensor) -> torch.Tensor:
         """(B, D) or (B, 3, H, W) -> (B, K)."""
         logits: torch.Tensor = self.logits(x.half().float() if self.cached else x)
         if self.objective == "captions":
             return logits
-        return log_odds(logits).sigmoid() if self.objective == "multi_label" else logits.softmax(dim=1)
+        if self.objective == "multi_label":
+            return log_odds(logits).sigmoid()
+        return (logits / self._temperature).softmax(dim=1)
 
 
 class _TextLogits(nn.Module):
@@ -86,6 +92,7 @@ class Classifier:
     facts: AdapterFacts
     features: Features
     module: Probabilities
+    _flags: Flags = field(default_factory=lambda: Flags(None, None))
 
     def among(self, texts: Sequence[str]) -> "Classifier":
         """The classifier that chooses among texts. Only one that was trained on captions takes them, and needs them.
@@ -130,8 +137,13 @@ class Classifier:
     def _answers_to(self, inputs: torch.Tensor) -> list[Answer]:
         """inputs: those of the module, raw features or preprocessed images."""
         with one_thread(), torch.no_grad():
-            module = self.module.to(self.device)
-            return [Answer(row) for x in in_batches(inputs) for row in within_memory(module, x.to(self.device)).cpu()]
+            module, answers = self.module.to(self.device), []
+            for x in in_batches(inputs):
+                probabilities = within_memory(module, x.to(self.device)).cpu()
+                flags = self._flags(x.cpu(), probabilities)
+                for i, row in enumerate(probabilities):
+                    answers.append(Answer(row, **{name: bool(flag[i]) for name, flag in flags.items()}))
+            return answers
 
     @property
     def device(self) -> torch.device:
@@ -144,10 +156,23 @@ class Classifier:
         The graph holds everything, also the class texts, so it runs without Quorate. Raises ConfigError if torch cannot
         export the method's model.
         """
-        backbone, sizes = self._image_features.backbone, ({0: torch.export.Dim("images")},)
+        return self._exported(self.module.cpu(), self._example)
+
+    def _flags_program(self) -> bytes:
+        """As `program`, from its input and its output to the flags by name, each bool (B,)."""
+        return self._exported(self._flags, self._example, torch.zeros(2, len(self.facts.classes)))
+
+    @property
+    def _example(self) -> torch.Tensor:
+        """An input of the module."""
+        backbone = self._image_features.backbone
         one = torch.zeros(backbone.dim) if self.module.cached else backbone.preprocess(Image.new("RGB", (64, 64)))
+        return torch.stack([one, one])
+
+    def _exported(self, module: nn.Module, *inputs: torch.Tensor) -> bytes:
+        sizes = ({0: torch.export.Dim("images")},) * len(inputs)
         try:
-            program = torch.export.export(self.module.cpu(), (torch.stack([one, one]),), dynamic_shapes=sizes)
+            program = torch.export.export(module, inputs, dynamic_shapes=sizes)
             for node in program.graph.nodes:
                 node.meta.pop("stack_trace", None)  # paths of this machine
             archive = io.BytesIO()
@@ -219,8 +244,10 @@ def attached(adapter: Adapter, features: Features, allowed: Collection[str] | No
         settled = PersonalModel(settled, personal)
     if setting.statistics:
         settled = nn.Sequential(UnitParts(widths), settled)
-    probabilities = Probabilities(settled, cached=method.traits.cached, objective=facts.objective)
-    return Classifier(facts, features, probabilities.eval().requires_grad_(False))
+    temperature = facts.doubt.temperature if facts.doubt else 1.0
+    module = Probabilities(settled, cached=method.traits.cached, objective=facts.objective, temperature=temperature)
+    flags = Flags(facts.doubt, distance_of(shared, widths))
+    return Classifier(facts, features, module.eval().requires_grad_(False), flags)
 
 
 def _contradiction(adapter: Adapter, method: Method, setting: Setting, shared: Tensors, private: Tensors) -> str:

@@ -26,6 +26,21 @@ TOLERANCE = 5e-3
 """The largest difference of a probability. Features are rounded to half precision, which onnxruntime may skip."""
 
 
+class _WholeModel(nn.Module):
+    """Preprocessed images -> the probabilities, and then each flag that the model has."""
+
+    def __init__(self, classifier: Classifier) -> None:
+        super().__init__()
+        self.adapter, self.flags = classifier.module.cpu(), classifier._flags
+        backbone = classifier.features.backbone
+        self.encoder = _export.ImageEncoder(backbone, classifier._blocks) if self.adapter.cached else nn.Identity()
+
+    def forward(self, images: torch.Tensor) -> tuple[torch.Tensor, ...]:
+        x = self.encoder(images)
+        probabilities = self.adapter(x)
+        return probabilities, *self.flags(x, probabilities).values()
+
+
 def require_libraries() -> None:
     """Raises ConfigError if a library for ONNX is missing."""
     if missing := [name for name in LIBRARIES if find_spec(name) is None]:
@@ -33,18 +48,16 @@ def require_libraries() -> None:
 
 
 def write(classifier: Classifier, path: Path) -> float:
-    """Write the model from preprocessed images to probabilities. Returns its largest difference from torch.
+    """Write the model from preprocessed images to probabilities and flags. Returns its largest difference from torch.
 
     Raises ConfigError if it cannot be exported or computes something else; OSError.
     """
-    backbone, adapter = classifier.features.backbone, classifier.module.cpu()
-    model = (
-        nn.Sequential(_export.ImageEncoder(backbone, classifier._blocks), adapter) if adapter.cached else adapter
-    ).eval()
+    backbone, model = classifier.features.backbone, _WholeModel(classifier).eval()
+    first = "embeddings" if classifier.module.objective == "captions" else "probabilities"
     drawn = (generator.image(0, style, thing, 0) for style, thing in zip(PAINTERS, THINGS, strict=False))
     images = torch.stack([backbone.preprocess(Image.fromarray(pixels)) for pixels in drawn])
     try:
-        _save(model, images[:2], "embeddings" if adapter.objective == "captions" else "probabilities", path)
+        _save(model, images[:2], [first, *classifier._flags.names], path)
         difference = _difference(model, images, path)
     except OSError:
         raise
@@ -57,12 +70,12 @@ def write(classifier: Classifier, path: Path) -> float:
     return difference
 
 
-def _save(model: nn.Module, images: torch.Tensor, output: str, path: Path) -> None:
+def _save(model: nn.Module, images: torch.Tensor, outputs: list[str], path: Path) -> None:
     from onnx_ir.passes.common import ClearMetadataAndDocStringPass  # noqa: PLC0415
 
     with _quiet():
         program = torch.onnx.export(
-            model, (images,), input_names=["images"], output_names=[output], dynamic_shapes=({0: "batch"},),
+            model, (images,), input_names=["images"], output_names=outputs, dynamic_shapes=({0: "batch"},),
             opset_version=OPSET, dynamo=True, verbose=False,
         )  # fmt: skip
         if program is None:
@@ -78,7 +91,7 @@ def _difference(model: nn.Module, images: torch.Tensor, path: Path) -> float:
 
     session = onnxruntime.InferenceSession(path, providers=["CPUExecutionProvider"])
     found = [torch.from_numpy(session.run(None, {"images": x.numpy()})[0]) for x in (images[:1], images[1:])]
-    expected = model(images)
+    expected = model(images)[0]
     return float((torch.cat(found) - expected).abs().max() / expected.abs().max().clamp(min=1))
 
 

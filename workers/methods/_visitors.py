@@ -5,7 +5,7 @@ from dataclasses import replace
 import torch
 from torch import nn
 
-from quorate.workers.method import INNER, SOLVER, Method
+from quorate.workers.method import _FAMILIAR, INNER, SOLVER, Method
 from quorate.workers.setting import Setting
 from quorate.workers.tensors import Tensors
 
@@ -16,8 +16,8 @@ def needs_statistics(name: str) -> bool:
 
 
 def on_embedding(tensors: Tensors) -> Tensors:
-    """The tensors of the model that the same method has without `model.inner_blocks`."""
-    return {name: tensor for name, tensor in tensors.items() if not needs_statistics(name)}
+    """The tensors of the model that the same method has without `model.inner_blocks`, and without an outline."""
+    return {name: t for name, t in tensors.items() if not (needs_statistics(name) or name.startswith(_FAMILIAR))}
 
 
 class OnEmbedding(nn.Module):

@@ -20,7 +20,8 @@ from torch.nn import functional
 from quorate.schemas.base import Frozen
 from quorate.schemas.messages import ALL
 from quorate.workers.adapters.linear import LinearHead
-from quorate.workers.method import INNER, SOLVER, Client, Examples, Method, State, Traits, Update, added
+from quorate.workers.inference._familiar import no_outline, outline
+from quorate.workers.method import _FAMILIAR, INNER, SOLVER, Client, Examples, Method, State, Traits, Update, added
 from quorate.workers.methods import _admm, _class_means, _stand_ins
 from quorate.workers.methods._admm import (  # noqa: F401  earlier releases had them all here
     BIAS_PENALTY,
@@ -136,6 +137,7 @@ class Logistic(Method):
         inner_blocks=True,
     )  # fmt: skip
     per_unit = "clipped_logistic"
+    _has_outline = True
 
     class Params(Frozen):
         """The candidates. Without validation images the first penalty and the first prior are used.
@@ -175,6 +177,16 @@ class Logistic(Method):
             return HeadWithCandidates(setting.texts, setting.scale, len(self.grid))
         _, inner = self._solvers((setting.dim, *setting.statistics))
         return _HeadWithStatistics(setting.texts, setting.scale, len(self.grid), inner)
+
+    def init(self, setting: Setting) -> State:
+        """Version 0, with room for the outline of the training images."""
+        state = super().init(setting)
+        more = no_outline((setting.dim, *setting.statistics)) if setting._flags else {}
+        return replace(state, tensors={ALL: state.tensors[ALL] | more})
+
+    def restore(self, setting: Setting, group: str, tensors: Tensors) -> nn.Module:
+        """The head, which does not need the outline."""
+        return super().restore(setting, group, {n: t for n, t in tensors.items() if not n.startswith(_FAMILIAR)})
 
     def form(self, model: Tensors) -> Tensors:
         """The sums."""
@@ -225,6 +237,8 @@ class Logistic(Method):
         sums = added(state.server | (_priors(solvers, model) if is_first else {}), folded[ALL])
         grams, starts = _grams(sums, widths), [[sums[name] for name in solver.names(START)] for solver in solvers]
         counts = sums[COUNTS].round()
+        if any(name.startswith(_FAMILIAR) for name in model) and (is_first or not sums[GRAM].equal(state.server[GRAM])):
+            model |= outline(grams)
         sums = _stand_ins.drawn(sums, counts, grams, starts)
         for solver in solvers:
             heads = solver.first_heads(_start(solver, model)) if is_first else _candidates(solver, model)

@@ -1,0 +1,63 @@
+"""What a report says about the model's probabilities and flags."""
+
+from collections.abc import Iterator
+
+from quorate.orchestrator.formatting import percent
+from quorate.orchestrator.reports._tables import Row, Rows
+from quorate.schemas._doubt import CERTAINTY, Answered, Reliability
+
+FEW_IMAGES = 100
+"""With fewer test images, chance alone parts confidence and accuracy by several points."""
+
+MEANING = (
+    "Confidence is the mean probability of the likeliest class, and should equal the accuracy. The model has no class "
+    "for other things: it gives any image one of its classes, often with a high probability. An image is unfamiliar if "
+    "it is unlike the training images; one without that flag can still be wrong. These figures hold for images like "
+    "those of the owners that trained. None holds at a new site, with a new camera, or for another mix of classes."
+)
+
+
+def sentences(found: Reliability) -> Iterator[str]:
+    """On the confidence, and on the error rate if one is named."""
+    if found.confidence is not None:
+        few = "; so few images leave that uncertain" if found.images < FEW_IMAGES else ""
+        yield (
+            f"on {found.images:,} test images the model's confidence is {percent(found.confidence)} and its accuracy "
+            f"{percent(found.accuracy)}{few}"
+        )
+    if found.error_rate is None:
+        return
+    rate = f"{100 * found.error_rate:g} %"
+    if not found.answers:
+        yield f"no owner has reported what certifies an error rate of {rate}, so the model is unsure of every image"
+    elif found.no_promise:
+        yield f"the model is unsure of every image: {found.no_promise} (name a higher rate, or add images)"
+    else:
+        total = _total(found)
+        share = f", and answers {percent(total.answered / total.images)} of the test images" if total.images else ""
+        yield (
+            f"where it is not unsure, the model keeps an error rate of {rate} with {100 * CERTAINTY:g} % certainty"
+            f"{share}; that does not hold at a new site"
+        )
+
+
+def details(found: Reliability, most: int) -> Iterator[Rows]:
+    """The calibration, and the answers of each owner. most: rows."""
+    if found.confidence is not None:
+        shares = (found.accuracy, found.confidence, found.uncalibrated, found.unfamiliar)
+        head = ("temperature", "accuracy", "confidence", "uncalibrated", "unfamiliar")
+        yield Rows("Test images in %", head, [(f"{found.temperature:g}", *(percent(s, "") for s in shares))])
+    if found.answers and not found.no_promise:
+        fewest = sorted(found.answers.items(), key=lambda pair: pair[1].answered / max(1, pair[1].images))[:most]
+        title = "Test images that the model answers" + (f": the lowest {most}" if len(found.answers) > most else "")
+        head = ("owner", "images", "answered", "share in %", "wrong")
+        yield Rows(title, head, [_row(*pair) for pair in sorted(fewest)], total=_row("all", _total(found)))
+
+
+def _row(name: str, own: Answered) -> Row:
+    share = own.answered / own.images if own.images else None
+    return name, f"{own.images:,}", f"{own.answered:,}", percent(share, ""), f"{own.wrong:,}"
+
+
+def _total(found: Reliability) -> Answered:
+    return Answered(**{name: sum(getattr(a, name) for a in found.answers.values()) for name in Answered.model_fields})

@@ -1,0 +1,224 @@
+"""How far a model can be trusted: its temperature, and when it calls an image unfamiliar or is unsure of it.
+
+Owners send sums over fixed grids, so one evaluation suffices, and the sums of all owners add up. docs/doubt.md explains
+the method.
+"""
+
+import math
+import operator
+from collections import Counter
+from collections.abc import Iterable, Mapping, Sequence
+from itertools import pairwise
+from typing import Annotated, Self
+
+from pydantic import Field, model_validator
+
+from quorate.schemas.base import Frozen, Name
+from quorate.schemas.class_scores import Share
+
+TEMPERATURES = tuple(2 ** (step / 3) for step in range(-6, 13))
+"""From a quarter to 16."""
+UNCHANGED = TEMPERATURES.index(1.0)
+
+PRIOR_IMAGES = 20
+"""The confidence of the model as it was trained counts as so many validation images, so few images change little."""
+
+BINS_PER_DOUBLING, LAST_BIN = 16, 160
+"""A distance or a margin x is in bin floor(16 log2 x), from -160 to 160."""
+
+FAMILIAR_SHARE = 0.99
+"""Of new images that are like the validation images, at least this share should count as familiar."""
+FEWEST_DISTANCES = 10
+
+CERTAINTY = 0.9
+"""How sure it is that a promised error rate holds."""
+FIRST_SHARE = 0.25
+"""A model promises nothing unless it can answer this share of the images."""
+
+Images = Annotated[int, Field(ge=0, le=10**8)]
+Bins = dict[Annotated[int, Field(ge=-LAST_BIN, le=LAST_BIN)], Images]
+ErrorRate = Annotated[float, Field(gt=0, lt=1)]
+
+
+def lower_edge(number: int) -> float:
+    """The least value in a bin."""
+    return 0.0 if number <= -LAST_BIN else float(2 ** (number / BINS_PER_DOUBLING))
+
+
+def added(histograms: Iterable[Bins]) -> Bins:
+    """The sum of histograms."""
+    total = Counter[int]()
+    for bins in histograms:
+        total.update(bins)
+    return dict(sorted(total.items()))
+
+
+def count_from(bins: Bins, first: int) -> int:
+    """The images in this bin and above."""
+    return sum(count for number, count in bins.items() if number >= first)
+
+
+class Confidence(Frozen):
+    """sums: for each of TEMPERATURES, the sum over some images of the probability of the likeliest class."""
+
+    images: Images
+    right: Images
+    sums: tuple[Annotated[float, Field(ge=0)], ...] = Field(min_length=len(TEMPERATURES), max_length=len(TEMPERATURES))
+
+    @model_validator(mode="after")
+    def _check_sizes(self) -> Self:
+        if max(self.right, *self.sums) > self.images:
+            raise ValueError("a sum is larger than the number of images")
+        return self
+
+    @classmethod
+    def total(cls, parts: Sequence["Confidence"]) -> "Confidence":
+        """The sum of those of several owners."""
+        sums = tuple(math.fsum(part.sums[at] for part in parts) for at in range(len(TEMPERATURES)))
+        return cls.model_construct(images=sum(p.images for p in parts), right=sum(p.right for p in parts), sums=sums)
+
+    def temperature(self) -> float:
+        """The one at which the model is as confident of these images as it is right."""
+        if not self.images:
+            return 1.0
+        means = [total / self.images for total in self.sums]
+        wanted = (self.right + PRIOR_IMAGES * means[UNCHANGED]) / (self.images + PRIOR_IMAGES)
+        if math.isclose(wanted, means[UNCHANGED], abs_tol=1e-4):  # also where no temperature makes a difference
+            return 1.0
+        for (colder, high), (warmer, low) in pairwise(zip(TEMPERATURES, means, strict=True)):
+            if low < wanted <= high:
+                return round(float(colder * (warmer / colder) ** ((high - wanted) / (high - low))), 3)
+        return TEMPERATURES[0] if wanted > means[UNCHANGED] else TEMPERATURES[-1]
+
+    def mean(self, temperature: float) -> float:
+        """The mean confidence at a temperature between the first and the last."""
+        at = min(len(TEMPERATURES) - 2, sum(t <= temperature for t in TEMPERATURES) - 1)
+        way = math.log(temperature / TEMPERATURES[at], TEMPERATURES[at + 1] / TEMPERATURES[at])
+        return min(1.0, ((1 - way) * self.sums[at] + way * self.sums[at + 1]) / self.images)
+
+
+class Margins(Frozen):
+    """Right and wrong answers by their margin: the largest logit minus the second. No temperature changes its order."""
+
+    right: Bins = {}
+    wrong: Bins = {}
+
+    @classmethod
+    def total(cls, parts: Sequence["Margins"]) -> "Margins":
+        """The sum of those of several owners."""
+        return cls.model_construct(right=added(p.right for p in parts), wrong=added(p.wrong for p in parts))
+
+    def answered(self, first: int = -LAST_BIN) -> int:
+        """The images in this bin and above."""
+        return count_from(self.right, first) + count_from(self.wrong, first)
+
+    def first_sure_bin(self, error_rate: float) -> int | None:
+        """The lowest bin from which on these independent images prove the error rate; None if there is none.
+
+        Thresholds are tested in a fixed order, from strict to lax, up to the first that fails. So the tests together
+        err no more often than one.
+        """
+        enough = max(fewest_images(error_rate), FIRST_SHARE * self.answered())
+        found = None
+        for first in sorted({*self.right, *self.wrong}, reverse=True):
+            if (answered := self.answered(first)) < enough:
+                continue
+            if _chance_of_so_few(count_from(self.wrong, first), answered, error_rate) > 1 - CERTAINTY:
+                break
+            found = first
+        return found
+
+
+def fewest_images(error_rate: float) -> int:
+    """How many images prove an error rate if all are right."""
+    return math.ceil(math.log(1 - CERTAINTY) / math.log1p(-error_rate))
+
+
+def _chance_of_so_few(errors: int, images: int, rate: float) -> float:
+    """The binomial probability of at most so many errors, or 1 if they are not fewer than expected."""
+    if errors >= images * rate:
+        return 1.0
+    ways = math.lgamma(images + 1) - math.lgamma(errors + 1) - math.lgamma(images - errors + 1)
+    term, total = math.exp(ways + errors * math.log(rate) + (images - errors) * math.log1p(-rate)), 0.0
+    while term > 1e-12 * total:
+        total += term
+        term *= errors / (images - errors + 1) * (1 - rate) / rate
+        errors -= 1
+    return total
+
+
+def first_unfamiliar_bin(distances: Bins) -> int | None:
+    """The bin from which on an image is unfamiliar, by the distances of the validation images; None for too few."""
+    images = sum(distances.values())
+    if images < FEWEST_DISTANCES:
+        return None
+    beyond = max(0, images - math.ceil(FAMILIAR_SHARE * (images + 1)))
+    return min(number + 1 for number in distances if count_from(distances, number + 1) <= beyond)
+
+
+class PooledDoubt(Frozen):
+    """Sums over all clients of a task.
+
+    distances, test_distances: of the validation and the test images from the training images, if the model has them.
+    certifying: with `evaluate.error_rate`, one image of each group that is set aside for it.
+    """
+
+    validation: Confidence
+    test: Confidence
+    distances: Bins = {}
+    test_distances: Bins = {}
+    certifying: Margins = Margins()
+
+
+class Doubt(Frozen):
+    """What a model needs for its probabilities and its flags.
+
+    temperature: divides the logits. unfamiliar_from: the least distance of an unfamiliar image.
+    error_rate: the one to keep. certifying: the answers that decide where the model can keep it, or any other.
+    """
+
+    temperature: float = Field(default=1.0, ge=TEMPERATURES[0], le=TEMPERATURES[-1])
+    unfamiliar_from: float | None = Field(default=None, ge=0, exclude_if=lambda value: value is None)
+    error_rate: ErrorRate | None = Field(default=None, exclude_if=operator.not_)
+    certifying: Margins = Field(default=Margins(), exclude_if=lambda margins: not margins.answered())
+
+    @property
+    def least_margin(self) -> float | None:
+        """The least margin of a sure answer: infinite if the error rate cannot be kept, and None without a rate."""
+        if self.error_rate is None:
+            return None
+        first = self.certifying.first_sure_bin(self.error_rate)
+        return math.inf if first is None else lower_edge(first)
+
+    @property
+    def why_no_promise(self) -> str:
+        """Why the model is unsure of every image; empty if it is not."""
+        if self.error_rate is None or self.least_margin != math.inf:
+            return ""
+        has, needs, rate = self.certifying.answered(), fewest_images(self.error_rate), f"{100 * self.error_rate:g} %"
+        if has < needs:
+            return f"an error rate of {rate} needs {needs} or more independent images to certify it, and {has} came"
+        return f"the {has} images that were set aside do not prove an error rate of {rate}"
+
+
+class Answered(Frozen):
+    """An owner's test images, those of them that the model is sure of, and the wrong ones among these."""
+
+    images: int
+    answered: int
+    wrong: int
+
+
+class Reliability(Frozen):
+    """The calibration and the flags of a version, on the test images of the clients that have reported them."""
+
+    images: int = Field(description="number of test images")
+    accuracy: Share | None = Field(description="on these images")
+    confidence: Share | None = Field(description="mean probability of the likeliest class on these images")
+    uncalibrated: Share | None = Field(description="the same without the temperature")
+    temperature: float = Field(description="what the logits are divided by; chosen on the validation images")
+    unfamiliar: Share | None = Field(description="share of these images that is flagged; null without that flag")
+    error_rate: ErrorRate | None = Field(None, description="`evaluate.error_rate`")
+    certifying: int = Field(0, description="number of independent images that certify the error rate")
+    no_promise: str = Field("", description="why the model is unsure of every image")
+    answers: Mapping[Name, Answered] = Field({}, description="with an error rate: per client, on its test images")

@@ -1,0 +1,61 @@
+"""The sums from which a run calibrates its model and sets its flags (see `schemas._doubt`). All is on the CPU."""
+
+from collections import Counter
+from collections.abc import Iterable, Mapping, Sequence
+
+import torch
+
+from quorate.schemas._doubt import BINS_PER_DOUBLING, LAST_BIN, Bins, Margins, PooledDoubt
+from quorate.schemas.experiment import Experiment
+from quorate.schemas.messages import ClientResult
+from quorate.workers.execution._certifying import certifying_places
+from quorate.workers.execution.evaluation import Evaluation, Scored
+from quorate.workers.inference._temperature import confidence
+
+
+def with_doubt(
+    results: Mapping[str, ClientResult], clients: Mapping[str, Evaluation], experiment: Experiment
+) -> dict[str, ClientResult]:
+    """The results of these clients with their sums. The first one gets those that are added up over the task."""
+    changed = {}
+    for client, found in clients.items():
+        doubt = None if changed else _pooled(list(clients.values()), experiment)
+        own = _margins([found.test]) if experiment.evaluate.error_rate else None
+        changed[client] = results[client].model_copy(update={"doubt": doubt, "margins": own})
+    return changed
+
+
+def _pooled(clients: Sequence[Evaluation], experiment: Experiment) -> PooledDoubt:
+    val, test = [c.val for c in clients], [c.test for c in clients]
+    certifying = [c.val._take(certifying_places(c.owner)) for c in clients if experiment.evaluate.error_rate]
+    return PooledDoubt(
+        validation=confidence(*_joined(val)),
+        test=confidence(*_joined(test)),
+        distances=_distances(val),
+        test_distances=_distances(test),
+        certifying=_margins(certifying) if certifying else Margins(),
+    )
+
+
+def _margins(parts: Sequence[Scored]) -> Margins:
+    """The right and the wrong answers by their margin."""
+    logits, y = _joined(parts)
+    first, second = logits.topk(2, dim=1).values.unbind(dim=1)
+    is_right = logits.argmax(dim=1) == y
+    return Margins(right=_bins((first - second)[is_right]), wrong=_bins((first - second)[~is_right]))
+
+
+def _joined(parts: Sequence[Scored]) -> tuple[torch.Tensor, torch.Tensor]:
+    """The logits and the labels."""
+    filled = [part for part in parts if len(part.y)] or [Scored(torch.zeros(0, 2), torch.zeros(0))]
+    return torch.cat([part.logits for part in filled]).nan_to_num(0), torch.cat([part.y for part in filled])
+
+
+def _distances(parts: Iterable[Scored]) -> Bins:
+    known = [part._distances for part in parts if part._distances is not None]
+    return _bins(torch.cat(known)) if known else {}
+
+
+def _bins(values: torch.Tensor) -> Bins:
+    numbers = (BINS_PER_DOUBLING * values.double().log2()).nan_to_num(-LAST_BIN).floor().clamp(-LAST_BIN, LAST_BIN)
+    return dict(sorted(Counter(numbers.long().tolist()).items()))

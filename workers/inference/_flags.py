@@ -1,0 +1,37 @@
+"""Decides which images are unfamiliar, and of which a model is unsure.
+
+`predict`, Python, the server, the export and ONNX all run this one module.
+"""
+
+import math
+
+import torch
+from torch import nn
+
+from quorate.schemas._doubt import Doubt
+from quorate.workers.inference._familiar import Distance
+
+
+class Flags(nn.Module):
+    """names: the flags that this model has, in the order of its results."""
+
+    def __init__(self, doubt: Doubt | None, distance: Distance | None) -> None:
+        super().__init__()
+        doubt = doubt or Doubt()
+        self.distance = None if doubt.unfamiliar_from is None else distance
+        self.unfamiliar_from = doubt.unfamiliar_from
+        margin = doubt.least_margin
+        self.closest = None if margin is None else math.exp(-margin / doubt.temperature)
+        """The answer is unsure if the second probability is at least this share of the first."""
+        has = {"unfamiliar": self.distance is not None, "unsure": self.closest is not None}
+        self.names = tuple(name for name in has if has[name])
+
+    def forward(self, x: torch.Tensor, probabilities: torch.Tensor) -> dict[str, torch.Tensor]:
+        """The input (B, ...) and the output (B, K) of the adapter -> each flag by name, bool (B,)."""
+        flags = {}
+        if self.distance is not None:
+            flags["unfamiliar"] = self.distance(x.half().float()) >= self.unfamiliar_from
+        if self.closest is not None:
+            first, second = probabilities.topk(2, dim=1).values.unbind(dim=1)
+            flags["unsure"] = second >= self.closest * first
+        return flags
