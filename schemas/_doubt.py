@@ -20,14 +20,11 @@ TEMPERATURES = tuple(2 ** (step / 3) for step in range(-6, 13))
 """From a quarter to 16."""
 UNCHANGED = TEMPERATURES.index(1.0)
 
-PRIOR_IMAGES = 20
-"""The confidence of the model as it was trained counts as so many validation images, so few images change little."""
-
 BINS_PER_DOUBLING, LAST_BIN = 16, 160
 """A distance or a margin x is in bin floor(16 log2 x), from -160 to 160."""
 
-FAMILIAR_SHARE = 0.99
-"""Of new images that are like the validation images, at least this share should count as familiar."""
+FALSE_FLAGS = 0.015
+"""The share of new images like the validation images that may be called unfamiliar. N of these allow 1 / (N + 1)."""
 FEWEST_DISTANCES = 10
 
 CERTAINTY = 0.9
@@ -78,13 +75,18 @@ class Confidence(Frozen):
         return cls.model_construct(images=sum(p.images for p in parts), right=sum(p.right for p in parts), sums=sums)
 
     def temperature(self) -> float:
-        """The one at which the model is as confident of these images as it is right."""
+        """The one at which the model is as confident of these images as it is right, as far as that is not chance.
+
+        A gap within one standard error of the accuracy stays, and a large one is closed (the James-Stein estimate).
+        """
         if not self.images:
             return 1.0
         means = [total / self.images for total in self.sums]
-        wanted = (self.right + PRIOR_IMAGES * means[UNCHANGED]) / (self.images + PRIOR_IMAGES)
-        if math.isclose(wanted, means[UNCHANGED], abs_tol=1e-4):  # also where no temperature makes a difference
+        gap, share = self.right / self.images - means[UNCHANGED], (self.right + 1) / (self.images + 2)
+        variance = share * (1 - share) / self.images
+        if gap**2 <= variance:
             return 1.0
+        wanted = means[UNCHANGED] + gap - variance / gap
         for (colder, high), (warmer, low) in pairwise(zip(TEMPERATURES, means, strict=True)):
             if low < wanted <= high:
                 return round(float(colder * (warmer / colder) ** ((high - wanted) / (high - low))), 3)
@@ -152,7 +154,7 @@ def first_unfamiliar_bin(distances: Bins) -> int | None:
     images = sum(distances.values())
     if images < FEWEST_DISTANCES:
         return None
-    beyond = max(0, images - math.ceil(FAMILIAR_SHARE * (images + 1)))
+    beyond = max(0, math.floor(FALSE_FLAGS * (images + 1)) - 1)
     return min(number + 1 for number in distances if count_from(distances, number + 1) <= beyond)
 
 

@@ -27,8 +27,8 @@ from quorate.workers.inference.adapter_file import Adapter
 from quorate.workers.inference.classifier import Classifier, attached
 from quorate.workers.pixels.decoding import find_images
 
-SEEDS, MANY_SEEDS = range(1, 6), range(1, 21)
-"""The outline was designed with seed 0."""
+SEEDS, MANY_SEEDS = range(3, 8), range(3, 23)
+"""The method was designed with the seeds below these."""
 RATE, PLAIN, WITH_RATE = 0.05, "default", "error rate"
 KNOWN_DIRECTIONS = 60
 """The third membership test ignores so many main directions of its own images."""

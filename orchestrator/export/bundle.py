@@ -11,7 +11,7 @@ from pydantic import ValidationError
 from quorate.infra import settings
 from quorate.infra.runtime import connect_blobs
 from quorate.orchestrator.export import _self_check, decoding_copy, model_card
-from quorate.orchestrator.export._open_model import model_at
+from quorate.orchestrator.export._open_model import Opened, model_at
 from quorate.orchestrator.export.client_model import has_personal_models, personal_adapters
 from quorate.orchestrator.storage import _lineage, run_folder
 from quorate.orchestrator.storage.journal import read_journal
@@ -137,7 +137,7 @@ def export(
     )
     adapter, model = opened.adapter, opened.classifier
     report, events = read_report(folder / "report.json"), read_journal(folder)
-    environment, tag, fit = settings.read(), _export.tag(adapter.facts.backbone), adapter.facts.fit
+    environment, tag = settings.read(), _export.tag(adapter.facts.backbone)
     is_personal = client is None and not report.privacy and has_personal_models(adapter.facts.method.name)
     are_stored = is_personal and not is_snapshot(events)
     clients = personal_adapters(adapter, events, connect_blobs(environment, warn_once)) if are_stored else {}
@@ -146,10 +146,7 @@ def export(
     with run_folder.atomic_folder(to) as part:
         if tag is None:
             _export.write(model.features.backbone, part / "backbone")
-        _write(part, adapter, model, load_arguments(tag, fit=fit), lineage)
-        for path, other in _other_models(adapter, clients).items():
-            arguments = load_arguments(tag, "../" * len(path.parts), fit)
-            _write(part / path, other, attached(other, model.features, plugins), arguments, lineage)
+        _write_all(part, opened, clients, plugins, lineage)
         card = model_card.CardData(
             _shown(adapter.facts), report, tuple(events), tag, size(adapter.tensors), is_personal, tuple(clients),
             model.module.cached, onnx_model.write(model, part / "model.onnx") if onnx else None,
@@ -159,6 +156,18 @@ def export(
         if not (tag and weights):  # load.py would download the tag, perhaps on a machine without internet
             _self_check.check(part, model)
     return card.personal_note
+
+
+def _write_all(
+    folder: Path, opened: Opened, clients: dict[str, Adapter], plugins: Collection[str] | None, lineage: object
+) -> None:
+    """Write the model, and the other ones below it."""
+    adapter, model = opened.adapter, opened.classifier
+    tag, fit = _export.tag(adapter.facts.backbone), adapter.facts.fit
+    _write(folder, adapter, model, load_arguments(tag, fit=fit), lineage)
+    for path, other in _other_models(adapter, clients).items():
+        arguments = load_arguments(tag, "../" * len(path.parts), fit)
+        _write(folder / path, other, attached(other, model.features, plugins), arguments, lineage)
 
 
 def _other_models(adapter: Adapter, clients: dict[str, Adapter]) -> dict[Path, Adapter]:

@@ -42,7 +42,7 @@ TERMINAL = Room()
 
 def sections(report: Report, room: Room = TERMINAL) -> list[Section]:
     """The sections that have something to say, in the order in which they are shown."""
-    made = (make(report, room) for make in (_failures, _reliability, _joining, _earlier))
+    made = (make(report, room) for make in (_failures, _joining, _earlier, _reliability))
     return [section for section in made if section.sentences or section.table or section.details]
 
 

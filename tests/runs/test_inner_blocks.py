@@ -117,7 +117,8 @@ def test_the_statistics_tell_textures_apart_and_zero_shot_stays(wide, narrow):
 
 def test_an_owner_that_took_no_part_gets_the_model_of_a_run_without_inner_blocks(wide, narrow):
     visitors = quorate.load(wide.folder, group="visitors")
-    expected = narrow.predict_proba(files("striped"))
+    sharpened = narrow.predict_proba(files("striped")) ** narrow.details.reliability.temperature  # visitors have none
+    expected = sharpened / sharpened.sum(axis=1, keepdims=True)
     np.testing.assert_allclose(visitors.predict_proba(files("striped")), expected, atol=1e-3)
     assert wide.details.accuracy.held_out["striped"].final == pytest.approx(share_right(visitors, "striped"))
 

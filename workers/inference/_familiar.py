@@ -17,7 +17,7 @@ from torch.nn import functional
 from quorate.workers.method import _FAMILIAR
 from quorate.workers.tensors import Tensors, below
 
-MOST_DIRECTIONS, IMAGES_PER_DIRECTION = 3, 60
+MOST_DIRECTIONS, IMAGES_PER_DIRECTION = 4, 60
 FEWEST_IMAGES = 50
 """With fewer training images even a rounded mean shows too much."""
 
