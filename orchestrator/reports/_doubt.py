@@ -1,13 +1,14 @@
 """What a report says about the model's probabilities and flags."""
 
+import math
 from collections.abc import Iterator
 
 from quorate.orchestrator.formatting import percent
 from quorate.orchestrator.reports._tables import Row, Rows
 from quorate.schemas._doubt import CERTAINTY, Answered, Reliability
 
-FEW_IMAGES = 100
-"""With fewer test images, chance alone parts confidence and accuracy by several points."""
+LARGE_GAP = 0.05
+"""Between confidence and accuracy. A run warns of a larger one, unless chance explains it."""
 
 MEANING = (
     "Confidence is the mean probability of the likeliest class, and should equal the accuracy. The model has no class "
@@ -18,13 +19,14 @@ MEANING = (
 
 
 def sentences(found: Reliability) -> Iterator[str]:
-    """On the confidence, and on the error rate if one is named."""
-    if found.confidence is not None:
-        few = "; so few images leave that uncertain" if found.images < FEW_IMAGES else ""
-        yield (
-            f"on {found.images:,} test images the model's confidence is {percent(found.confidence)} and its accuracy "
-            f"{percent(found.accuracy)}{few}"
-        )
+    """On probabilities that mislead, and on the error rate if one is named."""
+    if found.confidence is not None and found.accuracy is not None:
+        chance = 2 * math.sqrt(max(share * (1 - share) for share in (found.confidence, found.accuracy)) / found.images)
+        if abs(found.confidence - found.accuracy) > max(LARGE_GAP, chance):
+            yield (
+                f"the probabilities mislead: on the test images the confidence is {percent(found.confidence)} and the "
+                f"accuracy {percent(found.accuracy)}"
+            )
     if found.error_rate is None:
         return
     rate = f"{100 * found.error_rate:g} %"
@@ -36,8 +38,8 @@ def sentences(found: Reliability) -> Iterator[str]:
         total = _total(found)
         share = f", and answers {percent(total.answered / total.images)} of the test images" if total.images else ""
         yield (
-            f"where it is not unsure, the model keeps an error rate of {rate} with {100 * CERTAINTY:g} % certainty"
-            f"{share}; that does not hold at a new site"
+            f"the model keeps an error rate of {rate} with {100 * CERTAINTY:g} % certainty{share}; "
+            "that promise does not hold at a new site"
         )
 
 
@@ -46,10 +48,10 @@ def details(found: Reliability, most: int) -> Iterator[Rows]:
     if found.confidence is not None:
         shares = (found.accuracy, found.confidence, found.uncalibrated, found.unfamiliar)
         head = ("temperature", "accuracy", "confidence", "uncalibrated", "unfamiliar")
-        yield Rows("Test images in %", head, [(f"{found.temperature:g}", *(percent(s, "") for s in shares))])
+        yield Rows(f"calibration and flags on {found.images:,} test images, in %", head, [(f"{found.temperature:g}", *(percent(s, "") for s in shares))])
     if found.answers and not found.no_promise:
         fewest = sorted(found.answers.items(), key=lambda pair: pair[1].answered / max(1, pair[1].images))[:most]
-        title = "Test images that the model answers" + (f": the lowest {most}" if len(found.answers) > most else "")
+        title = "test images that the model answers" + (f": the lowest {most}" if len(found.answers) > most else "")
         head = ("owner", "images", "answered", "share in %", "wrong")
         yield Rows(title, head, [_row(*pair) for pair in sorted(fewest)], total=_row("all", _total(found)))
 

@@ -34,7 +34,7 @@ def tensors_for(joint, counts, *, balanced=False, is_cached=True):
 
 
 def as_in_earlier_releases(tensors):
-    return {name: tensor for name, tensor in tensors.items() if name not in ("kept", "doubt")}
+    return {name: tensor for name, tensor in tensors.items() if name not in ("kept", "doubt", "temperature")}
 
 
 @pytest.mark.parametrize("options", [{}, {"balanced": True}, {"is_cached": False}])
