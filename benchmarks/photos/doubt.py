@@ -117,7 +117,7 @@ def membership(
     widths = [members.shape[1] // count] * count
     x, known = (UnitParts(widths)(features) for features in (torch.cat([members, others]), known))
     rows = [torch.nn.functional.pad(part.double(), (0, 1), value=1.0) for part in torch.split(known, widths, dim=1)]
-    theirs, ours = distance_of(outline([z.T @ z for z in rows]), widths), distance_of(tensors, widths)
+    theirs, ours = distance_of(tensors | outline([z.T @ z for z in rows]), widths), distance_of(tensors, widths)
     assert isinstance(theirs, Distance) and isinstance(ours, Distance)
     parts = zip(*(torch.split(t, widths, dim=-1) for t in (x, known, ours.mean)), strict=True)
     scores = {"distance": -ours(x), "reference": theirs(x) - ours(x), "mean": sum(_pull(*part) for part in parts)}

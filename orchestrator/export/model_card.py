@@ -9,7 +9,7 @@ from importlib.metadata import version
 from typing import Any
 
 from quorate import __version__
-from quorate.orchestrator.export import _card_lineage, _card_privacy, _card_sections
+from quorate.orchestrator.export import _card_limits, _card_lineage, _card_privacy, _card_sections
 from quorate.orchestrator.export._card_audience import for_whom
 from quorate.orchestrator.export._card_privacy import (  # noqa: F401 - earlier releases had these names here
     BEFORE_0_4,
@@ -124,6 +124,7 @@ def write(card: CardData) -> str:
         *_card_lineage.section(card.events),
         *_accuracy(card, evaluations, scores),
         *_card_sections.sections(card.report, evaluations, card.facts.version),
+        *_card_limits.section(card.facts),
         *_method(card),
         *_card_privacy.section(card.facts, card.report, first(card.events, StartedEvent), evaluations),
     ]
@@ -156,6 +157,8 @@ def _use(card: CardData) -> list[str]:
         ("`decoding/`", f"reads images exactly as in training; {DECODING_NEEDS}"),
         ("`encoder.py`", "computes the features of an image exactly as in training"),
     ]
+    if (doubt := card.facts.doubt) and (doubt.unfamiliar_from is not None or doubt.error_rate):
+        rows.append(("`flags.pt2`", "the input and the output of `adapter.pt2` to the model's flags, by name"))
     if card.facts.inner_blocks and not card.facts.client:
         rows.append(("`visitors/`", "the same files for the model for sites that took no part"))
     if card.onnx_difference is not None:

@@ -48,7 +48,11 @@ def details(found: Reliability, most: int) -> Iterator[Rows]:
     if found.confidence is not None:
         shares = (found.accuracy, found.confidence, found.uncalibrated, found.unfamiliar)
         head = ("temperature", "accuracy", "confidence", "uncalibrated", "unfamiliar")
-        yield Rows(f"calibration and flags on {found.images:,} test images, in %", head, [(f"{found.temperature:g}", *(percent(s, "") for s in shares))])
+        yield Rows(
+            f"calibration and flags on {found.images:,} test images, in %",
+            head,
+            [(f"{found.temperature:g}", *(percent(s, "") for s in shares))],
+        )
     if found.answers and not found.no_promise:
         fewest = sorted(found.answers.items(), key=lambda pair: pair[1].answered / max(1, pair[1].images))[:most]
         title = "test images that the model answers" + (f": the lowest {most}" if len(found.answers) > most else "")

@@ -4,6 +4,8 @@ A hash of an image's group or content decides, so an image stays in its half whe
 return places among the validation images.
 """
 
+from dataclasses import replace
+
 import torch
 
 from quorate.schemas.base import derive
@@ -27,7 +29,7 @@ def certifying_places(owner: Owner) -> torch.Tensor:
 
 
 def _units(owner: Owner) -> list[str]:
-    units = units_of(owner.images)
+    units = units_of(replace(owner.images, copies=owner.images.contents))  # every worker knows the contents
     return [ascii(units[image]) for image in owner.parts.val]
 
 

@@ -6,49 +6,72 @@ unexplained, relative to the training images and averaged over the parts.
 The outline goes into the adapter, so it must not show who was trained on. The full covariance would: training images
 lie in its span. So it has few directions, and all its numbers are rounded to steps far larger than one image moves
 them. docs/doubt.md has the membership tests.
+
+A blank image can lie within the outline of a broad set, so the features of a black and a white one are kept too.
 """
 
 from collections.abc import Sequence
+from pathlib import Path
 
 import torch
 from torch import nn
 from torch.nn import functional
 
+from quorate.workers.data._statistics import UnitParts, image_features
 from quorate.workers.method import _FAMILIAR
+from quorate.workers.setting import Setting
 from quorate.workers.tensors import Tensors, below
 
 MOST_DIRECTIONS, IMAGES_PER_DIRECTION = 4, 60
 FEWEST_IMAGES = 50
 """With fewer training images even a rounded mean shows too much."""
 
-STEP, STEP_IMAGES = 3.0, 200
-"""Numbers are rounded to multiples of STEP standard deviations. Below STEP_IMAGES the step grows in proportion."""
+STEP, STEP_WIDTH, STEP_IMAGES = 3.0, 5376, 200
+"""Features of STEP_WIDTH numbers are rounded to multiples of STEP standard deviations. What an image shows in the mean
+grows with the root of the width and shrinks with the number of images. So does the step, up to STEP_IMAGES."""
+
+DIRECTION_STEP = 2.0
+"""The least step for the directions, which one image moves further than the mean."""
+
+BLANK = tuple(Path(__file__).with_name("blank") / f"{colour}.png" for colour in ("black", "white"))
+NEARLY_BLANK = 0.1
+"""An image is blank up to this distance from one of those."""
 
 
-def no_outline(widths: Sequence[int]) -> Tensors:
-    """The tensors of a model that has seen no images yet. widths: of the parts of its features."""
+def first_outline(setting: Setting) -> Tensors:
+    """The tensors of a model that has seen no training images yet."""
+    assert setting.features is not None, "`agree` sets it"
+    widths = (setting.dim, *setting.statistics)
+    blank = image_features(setting.features, with_statistics=bool(setting.statistics)).images(BLANK).features
+    return _no_outline(widths) | {_FAMILIAR + "blank": UnitParts(widths)(blank)}
+
+
+def _no_outline(widths: Sequence[int]) -> Tensors:
     shapes = {"mean": (sum(widths),), "directions": (MOST_DIRECTIONS, sum(widths)), "spreads": (len(widths),)}
     return {_FAMILIAR + name: torch.zeros(shape) for name, shape in shapes.items()}
 
 
 def outline(grams: Sequence[torch.Tensor]) -> Tensors:
     """The tensors for these moments: of each part Z^T Z in float64, for rows z = (unit feature, 1)."""
-    if grams[0][-1, -1].round() < FEWEST_IMAGES:
-        return no_outline([len(gram) - 1 for gram in grams])
-    parts = zip(*map(_outline_of_part, grams), strict=True)
+    images, widths = round(float(grams[0][-1, -1])), [len(gram) - 1 for gram in grams]
+    if images < FEWEST_IMAGES:
+        return _no_outline(widths)
+    step = STEP * (sum(widths) / STEP_WIDTH) ** 0.5 * max(1.0, STEP_IMAGES / images)
+    parts = zip(*(_outline_of_part(gram, images, step) for gram in grams), strict=True)
     names = ("mean", "directions", "spreads")
     return {_FAMILIAR + name: torch.cat(part, dim=-1).float() for name, part in zip(names, parts, strict=True)}
 
 
-def _outline_of_part(gram: torch.Tensor) -> tuple[torch.Tensor, torch.Tensor, torch.Tensor]:
+def _outline_of_part(
+    gram: torch.Tensor, images: int, deviations: float
+) -> tuple[torch.Tensor, torch.Tensor, torch.Tensor]:
     """The rounded mean (D,), the rounded directions (MOST_DIRECTIONS, D), and the mean square of what is left (1,)."""
-    images, width = round(float(gram[-1, -1])), len(gram) - 1
-    exact = gram[-1, :-1] / images
+    exact, width = gram[-1, :-1] / images, len(gram) - 1
     covariance = gram[:-1, :-1] / images - torch.outer(exact, exact)
-    step = STEP * max(1.0, STEP_IMAGES / images) / width**0.5
+    step, direction_step = deviations / width**0.5, max(deviations, DIRECTION_STEP) / width**0.5
     mean = _rounded(exact, step * _coarse(covariance.trace()).sqrt())
     count = min(MOST_DIRECTIONS, images // IMAGES_PER_DIRECTION, width - 1)
-    main = _rounded(torch.linalg.eigh(covariance).eigenvectors[:, width - count :].flip(1), step)
+    main = _rounded(torch.linalg.eigh(covariance).eigenvectors[:, width - count :].flip(1), direction_step)
     main = main[:, main.any(dim=0)]
     directions = torch.linalg.qr(main).Q.T
     around = covariance + torch.outer(exact - mean, exact - mean)
@@ -71,25 +94,32 @@ class Distance(nn.Module):
     mean: torch.Tensor
     directions: torch.Tensor
     spreads: torch.Tensor
+    blank: torch.Tensor
 
     def __init__(self, tensors: Tensors, widths: Sequence[int]) -> None:
         super().__init__()
-        self.widths = list(widths)
-        for name in ("mean", "directions", "spreads"):
-            self.register_buffer(name, tensors[name])
+        self.widths, self.unit_parts = list(widths), UnitParts(widths)
+        for name, tensor in tensors.items():
+            self.register_buffer(name, tensor)
 
     def forward(self, x: torch.Tensor) -> torch.Tensor:
         """(B, D) -> (B,)."""
         left = []
-        parts = (torch.split(t, self.widths, dim=-1) for t in (x, self.mean, self.directions))
+        parts = (torch.split(t, self.widths, dim=-1) for t in (self.unit_parts(x), self.mean, self.directions))
         for part, mean, directions in zip(*parts, strict=True):
-            offset = functional.normalize(part, dim=1) - mean
+            offset = part - mean
             left.append(offset.square().sum(dim=1) - (offset @ directions.T).square().sum(dim=1))
         return (torch.stack(left, dim=1) / self.spreads).mean(dim=1)
+
+    def is_blank(self, x: torch.Tensor) -> torch.Tensor:
+        """(B, D) -> bool (B,)."""
+        squares = (self.unit_parts(x)[:, None] - self.blank).square().sum(dim=2)
+        return squares.amin(dim=1) < NEARLY_BLANK * self.spreads.sum()
 
 
 def distance_of(model: Tensors, widths: Sequence[int]) -> Distance | None:
     """The distance from the outline among a model's tensors; None if it has none that fits these parts."""
     tensors = below(_FAMILIAR, model)
-    shapes = [{name: t.shape for name, t in some.items()} for some in (tensors, below(_FAMILIAR, no_outline(widths)))]
-    return Distance(tensors, widths) if shapes[0] == shapes[1] and (tensors["spreads"] > 0).all() else None
+    shapes = {name: t.shape for name, t in below(_FAMILIAR, _no_outline(widths)).items()}
+    fits = {name: t.shape for name, t in tensors.items()} == shapes | {"blank": (len(BLANK), sum(widths))}
+    return Distance(tensors, widths) if fits and (tensors["spreads"] > 0).all() else None

@@ -30,7 +30,8 @@ class Flags(nn.Module):
         """The input (B, ...) and the output (B, K) of the adapter -> each flag by name, bool (B,)."""
         flags = {}
         if self.distance is not None:
-            flags["unfamiliar"] = self.distance(x.half().float()) >= self.unfamiliar_from
+            x = x.half().float()  # as in the run
+            flags["unfamiliar"] = (self.distance(x) >= self.unfamiliar_from) | self.distance.is_blank(x)
         if self.closest is not None:
             first, second = probabilities.topk(2, dim=1).values.unbind(dim=1)
             flags["unsure"] = second >= self.closest * first

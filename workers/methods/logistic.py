@@ -20,7 +20,7 @@ from torch.nn import functional
 from quorate.schemas.base import Frozen
 from quorate.schemas.messages import ALL
 from quorate.workers.adapters.linear import LinearHead
-from quorate.workers.inference._familiar import no_outline, outline
+from quorate.workers.inference._familiar import first_outline, outline
 from quorate.workers.method import _FAMILIAR, INNER, SOLVER, Client, Examples, Method, State, Traits, Update, added
 from quorate.workers.methods import _admm, _class_means, _stand_ins
 from quorate.workers.methods._admm import (  # noqa: F401  earlier releases had them all here
@@ -181,7 +181,7 @@ class Logistic(Method):
     def init(self, setting: Setting) -> State:
         """Version 0, with room for the outline of the training images."""
         state = super().init(setting)
-        more = no_outline((setting.dim, *setting.statistics)) if setting._flags else {}
+        more = first_outline(setting) if setting._flags else {}
         return replace(state, tensors={ALL: state.tensors[ALL] | more})
 
     def restore(self, setting: Setting, group: str, tensors: Tensors) -> nn.Module:

@@ -1,0 +1,51 @@
+"""The section of a model card that says what the exported model can notice, and what it promises."""
+
+from collections.abc import Iterator
+
+from quorate.schemas._doubt import CERTAINTY, Doubt
+from quorate.schemas.adapter import AdapterFacts
+
+HAS_FLAG = (
+    "It flags an image as `unfamiliar` if it is unlike the training images. It does not notice every such image, and "
+    "flags few of a class that it lacks but that looks like its own. For this the adapter holds a coarsely rounded "
+    "mean of the training features and their main directions."
+)
+NO_FLAG = (
+    "It has no flag for unfamiliar images. It gives any image one of its classes, also a blank one, and often with a "
+    "high probability."
+)
+ONLY_AT_HOME = (
+    "All figures of this card hold for images like those of the owners that trained. At a new site, with a new camera "
+    "or with another mix of classes, measure again: `quorate evaluate MODEL IMAGES`."
+)
+
+
+def section(facts: AdapterFacts) -> Iterator[str]:
+    """Nothing for a model without classes."""
+    if not facts.classes:
+        return
+    doubt = facts.doubt or Doubt()
+    points = (_probabilities(facts), NO_FLAG if doubt.unfamiliar_from is None else HAS_FLAG, _promise(doubt))
+    yield "## Limits of this model"
+    yield "\n".join(f"- {point}" for point in points)
+    yield ONLY_AT_HOME
+
+
+def _probabilities(facts: AdapterFacts) -> str:
+    if facts.doubt is None or facts.thresholds:
+        return "Its probabilities are not calibrated."
+    if facts.client:
+        return "Its probabilities are calibrated on its owner's images. The calibration above is the joint model's."
+    return f"Its probabilities are calibrated on validation images, with the temperature {facts.doubt.temperature:g}."
+
+
+def _promise(doubt: Doubt) -> str:
+    if doubt.error_rate is None:
+        return "It promises no error rate, and is never `unsure`."
+    if doubt.why_no_promise:
+        return f"It is `unsure` of every image: {doubt.why_no_promise}."
+    return (
+        f"It is `unsure` where it cannot keep an error rate of {100 * doubt.error_rate:g} %. That rate holds with "
+        f"{100 * CERTAINTY:g} % certainty over all owners together, by {doubt.certifying.answered():,} independent "
+        "images that did not choose the model. It need not hold for each owner or each class."
+    )

@@ -1,0 +1,190 @@
+"""A run calibrates its model and sets its flags, and everything that uses the model gives the same ones."""
+
+import json
+import runpy
+import sys
+from dataclasses import replace
+from pathlib import Path
+
+import numpy as np
+import onnxruntime
+import pytest
+import torch
+from PIL import Image
+
+import quorate
+from quorate.orchestrator.api.functions import read
+from quorate.orchestrator.export._self_check import _take_copied_modules
+from quorate.schemas.errors import ConfigError
+from quorate.schemas.messages import ALL, _is_since
+from quorate.workers.data.owners import read_owners
+from quorate.workers.execution import worker
+from quorate.workers.execution._certifying import certifying_places, choosing_places
+from quorate.workers.inference.adapter_file import read_adapter
+from quorate.workers.methods.logistic import Logistic
+from tests.support.site_federation import TOY, Federation, command
+
+ROUNDS = {"versions": 6, "in_flight": 2, "quorum": 2, "floor": 2}
+
+
+@pytest.fixture(scope="module", autouse=True)
+def folder(tmp_path_factory):
+    """Reddish and bluish noise, with an overlap between the two."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.chdir(tmp_path_factory.mktemp("doubt"))
+        draw = np.random.default_rng(0)
+        for owner, (name, sign), number in (
+            (o, c, n) for o in "ab" for c in (("red", 1), ("blue", -1)) for n in range(150)
+        ):
+            colour = 140 + draw.normal(sign * 15, 13) * np.array([1, 0, -1]) + np.array([0, 60, 0])
+            Path("images", owner, name).mkdir(parents=True, exist_ok=True)
+            pixels = (colour + draw.normal(0, 12, (8, 8, 3))).clip(0, 255).astype(np.uint8)
+            Image.fromarray(pixels).save(f"images/{owner}/{name}/{number}.png")
+        Image.new("RGB", (8, 8)).save("black.png")
+        yield
+
+
+def run(backbone=TOY, **changes):
+    data = {"params": {"root": "images"}, "partition": "by_domain"}
+    asked = {
+        "name": "r",
+        "data": data,
+        "model": {"backbone": {"name": backbone}},
+        "method": "logistic",
+        "rounds": ROUNDS,
+    }
+    return quorate.run(asked | {"evaluate": {"error_rate": 0.15, "personal": True}} | changes, verbose=False)
+
+
+@pytest.fixture(scope="module")
+def result():
+    return run()
+
+
+def owners_of(result):
+    asked = read(result.folder / "experiment.yaml", None, {})
+    return asked, read_owners(asked.data, seed=asked.seed, cache=Path("cache")).clients
+
+
+def test_the_report_has_what_the_model_says_about_the_test_images(result):
+    found, confidences, flagged = result.details.reliability, [], []
+    assert not found.no_promise, found
+    for name, owner in owners_of(result)[1].items():
+        files = [owner.images.paths[i] for i in owner.parts.test]
+        answers = result.answers(files)
+        sure = [a["class"] != file.parent.name for a, file in zip(answers, files, strict=True) if not a["unsure"]]
+        assert found.answers[name].model_dump() == {"images": len(files), "answered": len(sure), "wrong": sum(sure)}
+        assert 0 < len(sure) < len(files)
+        confidences += [a["probability"] for a in answers]
+        flagged += [a["unfamiliar"] for a in answers]
+    assert found.confidence == pytest.approx(np.mean(confidences), abs=0.003)
+    assert found.unfamiliar == pytest.approx(np.mean(flagged)) and found.unfamiliar < 0.05
+    assert "keeps an error rate of 15 %" in result.verdicts[-1] and "new site" in result.verdicts[-1]
+
+
+def test_an_overconfident_model_is_calibrated():
+    result = run(method="zero_shot", rounds=ROUNDS | {"versions": 0}, evaluate={})
+    found, files = result.details.reliability, sorted(Path("images/a").glob("*/*.png"))
+    assert found.uncalibrated - found.accuracy > 0.1
+    right = np.mean([name == file.parent.name for name, file in zip(result.predict(files), files, strict=True)])
+    assert result.predict_proba(files).max(axis=1).mean() == pytest.approx(right, abs=0.05)
+
+
+def test_no_image_both_chooses_and_certifies(monkeypatch):
+    seen, train = {}, Logistic.train
+    monkeypatch.setattr(Logistic, "train", lambda self, c: seen.update({c.name: len(c.val)}) or train(self, c))
+    result = run()
+    asked, owners = owners_of(result)
+    for name, owner in owners.items():
+        choosing, certifying = choosing_places(owner, asked).tolist(), certifying_places(owner).tolist()
+        assert sorted(choosing + certifying) == list(range(60)) and 15 < seen[name] == len(choosing) < 45
+    assert result.details.reliability.certifying == 120 - sum(seen.values())
+
+
+def test_a_patient_is_in_one_half_and_certifies_with_one_image(result):
+    asked, owners = owners_of(result)
+    groups = tuple(f"patient {i // 20}" for i in range(300))
+    owner = replace(owners["a-0"], images=replace(owners["a-0"].images, groups=groups))
+    halves = (choosing_places(owner, asked), certifying_places(owner))
+    choosing, certifying = ([groups[owner.parts.val[place]] for place in half] for half in halves)
+    assert sorted([*set(choosing), *certifying]) == sorted({groups[i] for i in owner.parts.val})
+    assert len(certifying) > 2
+
+
+def test_another_rate_needs_no_new_run(result):
+    files = sorted(Path("images/a").glob("*/1?.png"))
+
+    def answered(rate):
+        other = quorate.load(result.folder, plugins=[TOY], error_rate=rate)
+        return sum(not answer["unsure"] for answer in other.answers(files))
+
+    assert 0 == answered(0.001) < answered(0.15) < answered(0.4) == len(files)
+    said = command("predict", str(result.folder), "black.png", "--plugin", TOY, "--error-rate", "0.001").output
+    assert "unsure of every image" in said and "2302 or more" in " ".join(said.split())
+    with pytest.raises(ConfigError, match=r"write 0\.05 for 5 %"):
+        answered(5)
+
+
+def test_a_personal_model_notices_unfamiliar_images_and_promises_nothing(result):
+    own = quorate.load(result.folder, client="a-0", plugins=[TOY])
+    assert [(a["unfamiliar"], a["unsure"]) for a in own.answers(["black.png"])] == [(True, None)]
+    with pytest.raises(ConfigError, match="no images were set aside"):
+        quorate.load(result.folder, client="a-0", plugins=[TOY], error_rate=0.1).predict("black.png")
+
+
+def test_another_method_is_calibrated_and_says_that_it_has_no_flag():
+    other = run(method="gda", rounds=ROUNDS | {"versions": 1}, evaluate={})
+    assert other.details.reliability.confidence and other.answers("black.png")[0]["unfamiliar"] is None
+    assert "no flag for unfamiliar" in command("predict", str(other.folder), "black.png", "--plugin", TOY).output
+    with pytest.raises(ConfigError, match="one model for all clients"):
+        run(method="perada")
+
+
+@pytest.mark.slow
+def test_python_the_export_and_onnx_give_the_same_flags(monkeypatch, capsys):
+    result = run("tiny", evaluate={"error_rate": 0.2})
+    files = [Path("black.png"), *sorted(Path("images/a").glob("*/1?.png"))]
+    expected = [[answer[name] for answer in result.answers(files)] for name in ("unfamiliar", "unsure")]
+    assert expected[0][0] and all(0 < sum(flags) < len(files) for flags in expected)
+    folder = result.export("exported", onnx=True)
+    images = torch.stack([result.model.preprocess(file.read_bytes()) for file in files]).numpy()
+    session = onnxruntime.InferenceSession(folder / "model.onnx")
+    assert [flags.tolist() for flags in session.run(["unfamiliar", "unsure"], {"images": images})] == expected
+    monkeypatch.setattr(sys, "argv", ["load.py", *map(str, files)])
+    monkeypatch.setattr(sys, "path", sys.path[:])
+    capsys.readouterr()
+    runpy.run_path(str(folder / "load.py"))
+    _take_copied_modules()
+    lines = capsys.readouterr().out.splitlines()
+    assert [[name in line.split() for line in lines] for name in ("unfamiliar", "unsure")] == expected
+    assert json.loads((folder / "config.json").read_bytes())["flags"] == ["unfamiliar", "unsure"]
+    card = (folder / "README.md").read_text(encoding="utf-8")
+    assert all(words in card for words in ("uncalibrated", "error rate of 20 %", "At a new site", "`flags.pt2`"))
+
+
+def sums_of(outcome):
+    return {event.client for event in outcome.events if "doubt" in event.facts or "margins" in event.facts}
+
+
+@pytest.mark.parametrize("policy", [{"per_class": False}, {"min_count": 2}])
+def test_a_policy_keeps_the_sums_at_the_site(tmp_path, policy):
+    outcome = Federation(tmp_path, policy=policy).run(method={"name": "logistic"}, evaluate={"error_rate": 0.5})
+    assert sums_of(outcome) == {"south"} and list(outcome.report.reliability.answers) == ["south"]
+
+
+def test_with_privacy_the_sums_stay_at_the_site_and_calibrate_its_copy(tmp_path, monkeypatch):
+    private = {"privacy": {"epsilon": 8, "clip": 1}, "evaluate": {"per_class": True}}
+    outcome = Federation(tmp_path).run(**private)
+    assert outcome.report.status == "finished" and not sums_of(outcome) and outcome.report.reliability is None
+    monkeypatch.chdir(tmp_path / "north")
+    assert read_adapter(quorate.load("r").adapter_file).facts.doubt
+
+
+def test_a_site_of_an_older_release_gets_a_model_that_it_can_read(tmp_path, monkeypatch):
+    def outlines(name):
+        outcome = Federation(tmp_path / name).run(method={"name": "logistic"})
+        return [name for name in outcome.tensors[ALL] if name.startswith("familiar.")]
+
+    assert outlines("new")
+    monkeypatch.setattr(worker, "_is_since", lambda sender, minor: minor < 9 and _is_since(sender, minor))
+    assert not outlines("old")

@@ -1,0 +1,141 @@
+"""The temperature, the threshold of the error rate, and the outline of the training images."""
+
+import math
+
+import numpy as np
+import pytest
+import torch
+from pydantic import ValidationError
+from scipy.stats import binom
+from torch.nn import functional
+
+from benchmarks.photos.doubt import membership
+from quorate.schemas import _doubt
+from quorate.schemas._doubt import Confidence, Doubt, Margins
+from quorate.schemas.messages import ClientResult, Manifest, to_loop
+from quorate.workers.execution._doubt_sums import _bins, _margins
+from quorate.workers.execution.evaluation import Scored
+from quorate.workers.inference._familiar import distance_of, outline
+from quorate.workers.inference._flags import Flags
+from quorate.workers.inference._temperature import confidence
+from quorate.workers.tensors import generator
+
+
+def honest(images, seed=0, spread=4.0):
+    """Logits of four classes, and labels that are drawn with their probabilities."""
+    logits = spread * torch.randn(images, 4, generator=generator(seed))
+    return logits, torch.multinomial(logits.softmax(dim=1), 1, generator=generator(seed, "y"))[:, 0]
+
+
+@pytest.mark.parametrize("factor", [0.4, 3.0])
+def test_the_sums_of_several_owners_find_the_temperature_that_undoes_a_factor(factor):
+    logits, y = honest(9000)
+    total = Confidence.total([confidence(factor * logits[own::3], y[own::3]) for own in range(3)])
+    assert total.temperature() == pytest.approx(factor, rel=0.08)
+    exact = (factor * logits / total.temperature()).softmax(dim=1).amax(dim=1).mean()
+    assert total.mean(total.temperature()) == pytest.approx(float(exact), abs=0.003)
+
+
+def test_a_gap_that_chance_explains_changes_nothing():
+    logits, y = torch.tensor([[math.log(9), 0.0]]).expand(100, 2), torch.zeros(100, dtype=torch.int64)
+    y[:12] = 1  # it claims 90 % and has 88 ± 3.3
+    assert confidence(logits, y).temperature() == 1
+    y[:40] = 1
+    found = confidence(logits, y)
+    assert found.mean(found.temperature()) == pytest.approx(0.6, abs=0.012)
+    assert confidence(logits[:0], y[:0]).temperature() == 1
+
+
+@pytest.mark.parametrize(("errors", "images", "rate"), [(0, 45, 0.05), (3, 100, 0.05), (49_800, 10**6, 0.05)])
+def test_the_binomial_probability_is_scipys(errors, images, rate):
+    assert _doubt._chance_of_so_few(errors, images, rate) == pytest.approx(binom.cdf(errors, images, rate), rel=1e-6)
+
+
+def test_five_percent_need_45_right_answers():
+    few, enough = (Doubt(error_rate=0.05, certifying=Margins(right={16: n})) for n in (44, 45))  # 0.95^45 < 0.1
+    assert few.least_margin == math.inf and "needs 45 or more independent images" in few.why_no_promise
+    assert enough.least_margin == 2 and not enough.why_no_promise
+    wrong = Doubt(error_rate=0.05, certifying=Margins(right={16: 90}, wrong={16: 10}))
+    assert wrong.least_margin == math.inf and "do not prove" in wrong.why_no_promise
+
+
+def test_the_true_error_rate_exceeds_the_promise_in_at_most_a_tenth_of_the_draws():
+    logits, y = honest(60_000)
+    probabilities, errors, shares = logits.softmax(dim=1), [], []
+    risks = 1 - probabilities.amax(dim=1)
+    for some in torch.arange(60_000).view(200, 300):
+        doubt = Doubt(error_rate=0.05, certifying=_margins([Scored(logits[some], y[some])]))
+        sure = ~Flags(doubt, None)(logits[:6000], probabilities[:6000])["unsure"]
+        errors.append(float(risks[:6000][sure].mean().nan_to_num(0)))
+        shares.append(float(sure.float().mean()))
+    assert risks.mean() > 0.15 and np.mean(np.array(errors) > 0.05) <= 0.1 and np.median(shares) > 0.4
+
+
+@pytest.mark.parametrize("temperature", [0.25, 1.0, 5.0])
+def test_the_flag_agrees_with_the_counts_at_any_temperature(temperature):
+    logits, y = honest(2000)
+    counted = _margins([Scored(logits, y)])
+    flags = Flags(Doubt(temperature=temperature, error_rate=0.05, certifying=counted), None)
+    sure = ~flags(logits, (logits / temperature).softmax(dim=1))["unsure"]
+    assert 0 < int(sure.sum()) == counted.answered(counted.first_sure_bin(0.05)) < 2000
+
+
+def features(images, seed, centre=0):
+    """Unit features of 300 numbers, with four strong directions and a little of all others."""
+    frame = torch.randn(5, 300, generator=generator(centre, "frame"))
+    strong, weak = (torch.randn(images, n, generator=generator(seed, n)) for n in (4, 300))
+    return functional.normalize(frame[0] + 0.3 * strong @ frame[1:] + 0.3 * weak, dim=1)
+
+
+def outline_of(x):
+    z = functional.pad(x.double(), (0, 1), value=1.0)
+    return outline([z.T @ z]) | {"familiar.blank": features(2, 9)}
+
+
+def test_other_images_are_unfamiliar_and_few_own_ones_are():
+    distance = distance_of(outline_of(features(300, 0)), [300])
+    first = _doubt.first_unfamiliar_bin(_bins(distance(features(1000, 1))))
+    flags = Flags(Doubt(unfamiliar_from=_doubt.lower_edge(first)), distance)
+    own, others = (flags(x, None)["unfamiliar"].float().mean() for x in (features(4000, 2), features(200, 3, centre=1)))
+    assert 0 < own <= 0.02 and others > 0.95
+
+
+def test_a_blank_image_is_unfamiliar_even_within_the_outline():
+    distance = distance_of(outline_of(features(300, 0)), [300])
+    x = torch.cat([7 * distance.blank, features(100, 2)])
+    assert Flags(Doubt(unfamiliar_from=100), distance)(x, None)["unfamiliar"].tolist() == [True] * 2 + [False] * 100
+
+
+def test_the_outline_does_not_show_who_was_trained_on_but_the_exact_mean_would():
+    members, known, others = features(250, 0), features(3000, 1), features(1000, 2)
+    tensors = outline_of(members)
+    assert max(membership(tensors, members, known, others).values()) <= 0.6
+    assert membership(tensors | {"familiar.mean": members.mean(dim=0)}, members, known, others)["member_mean"] > 0.7
+
+
+def test_too_few_images_give_no_flag():
+    assert distance_of(outline_of(features(49, 0)), [300]) is None
+    assert distance_of(outline_of(features(50, 0)), [300]) is not None
+    assert _doubt.first_unfamiliar_bin({0: 9}) is None and _doubt.first_unfamiliar_bin({0: 10}) == 1
+
+
+def test_equal_training_images_give_a_finite_outline():
+    x = features(1, 0).expand(100, -1)
+    assert distance_of(outline_of(x), [300])(x).isfinite().all()
+
+
+@pytest.mark.parametrize(
+    "changes", [{"right": 6}, {"images": 10**9}, {"sums": [1.0]}, {"sums": [6.0] * 19}, {"sums": [math.nan] * 19}]
+)
+def test_impossible_sums_are_refused(changes):
+    valid = {"images": 5, "right": 5, "sums": [1.0] * 19}
+    Confidence.model_validate(valid)
+    with pytest.raises(ValidationError):
+        Confidence.model_validate(valid | changes)
+
+
+@pytest.mark.parametrize(("sender", "is_sent"), [("", False), ("0.8.0", False), ("0.9.0", True), ("0.10.1", True)])
+def test_an_older_loop_gets_no_sums(sender, is_sent):
+    result = ClientResult(client="a", margins=Margins(right={0: 1}))
+    manifest = Manifest(run="r", task_id="t", attempt=1, worker="w", seconds=1, results=(result,))
+    assert ("margins" in to_loop(manifest, sender)) == is_sent
