@@ -1,4 +1,4 @@
-"""Measures the tables of docs/doubt-figures.md: calibration, unfamiliar images, membership, and the error rate."""
+"""Measures the tables of docs/doubt.md: calibration, unfamiliar images, membership, and the error rate."""
 
 import tempfile
 from collections.abc import Iterator, Sequence
@@ -27,7 +27,7 @@ from quorate.workers.inference.adapter_file import Adapter
 from quorate.workers.inference.classifier import Classifier, attached
 from quorate.workers.pixels.decoding import find_images
 
-SEEDS, MANY_SEEDS = range(3, 8), range(3, 23)
+SEEDS, MANY_SEEDS = range(6, 11), range(6, 26)
 """The method was designed with the seeds below these."""
 RATE, PLAIN, WITH_RATE = 0.05, "default", "error rate"
 KNOWN_DIRECTIONS = 60

@@ -348,7 +348,7 @@ class Result:
 
         with standard_settings():
             opened = model_at(
-                self._adapter, group=self._group, client=self._client, site=self._site, weights=self._weights,
+                self._adapter, self._client, self._site, group=self._group, weights=self._weights,
                 plugins=self._plugins, error_rate=self._error_rate,
             )  # fmt: skip
         self._check_unchanged()

@@ -40,14 +40,19 @@ def open_model(
         found = find_result(wanted, Path(parent))
         path = run_folder.find_best(Path(found.run)) if found.best else Path(found.run)
         opened = model_at(
-            path, group=group, client=wanted.client, site=wanted.site, weights=weights, plugins=plugins,
+            path,
+            wanted.client,
+            wanted.site,
+            group=group,
+            weights=weights,
+            plugins=plugins,
             error_rate=wanted.error_rate,
-        )  # fmt: skip
+        )
         yield replace(opened, notes=(found.note, *opened.notes)) if found.note else opened
 
 
 def model_at(
-    path: Path, *, group: str | None, client: str | None, site: Path | None, weights: Path | None,
+    path: Path, client: str | None, site: Path | None, *, group: str | None, weights: Path | None,
     plugins: Collection[str] | None, error_rate: float | None,
 ) -> Opened:  # fmt: skip
     """The model in a file or folder on this disk. The arguments are those of `chosen`. Raises ConfigError."""
@@ -63,6 +68,6 @@ def _notes(model: Classifier, plugins: Collection[str] | None) -> Iterator[str]:
     if facts.client is None and facts.inner_blocks:
         yield "this model is for the owners that trained it; for images of another site, add --group visitors"
     if "unfamiliar" not in model._flags.names:
-        yield "this model has no flag for unfamiliar images: it classifies any image (see docs/doubt.md)"
+        yield "this model has no flag for unfamiliar images: it classifies any image"
     if facts.doubt and facts.doubt.why_no_promise:
         yield f"this model is unsure of every image: {facts.doubt.why_no_promise}"

@@ -131,10 +131,8 @@ def export(
         raise ConfigError(f"{to} exists already", hint="name a new folder")
     if onnx:
         onnx_model.require_libraries()
-    source = run_folder.find_best(folder) if best else folder
-    opened = model_at(
-        source, group=group, client=client, site=site, weights=weights, plugins=plugins, error_rate=error_rate
-    )
+    path = run_folder.find_best(folder) if best else folder
+    opened = model_at(path, client, site, group=group, weights=weights, plugins=plugins, error_rate=error_rate)
     adapter, model = opened.adapter, opened.classifier
     report, events = read_report(folder / "report.json"), read_journal(folder)
     environment, tag = settings.read(), _export.tag(adapter.facts.backbone)

@@ -29,14 +29,14 @@ ROUNDS = {"versions": 6, "in_flight": 2, "quorum": 2, "floor": 2}
 
 @pytest.fixture(scope="module", autouse=True)
 def folder(tmp_path_factory):
-    """Reddish and bluish noise, with an overlap between the two."""
+    """Yellowish and bluish noise, with an overlap between the two."""
     with pytest.MonkeyPatch.context() as patch:
         patch.chdir(tmp_path_factory.mktemp("doubt"))
         draw = np.random.default_rng(0)
         for owner, (name, sign), number in (
-            (o, c, n) for o in "ab" for c in (("red", 1), ("blue", -1)) for n in range(150)
+            (o, c, n) for o in "ab" for c in (("amber", 1), ("blue", -1)) for n in range(150)
         ):
-            colour = 140 + draw.normal(sign * 15, 13) * np.array([1, 0, -1]) + np.array([0, 60, 0])
+            colour = 140 + draw.normal(sign * 15, 11) * np.array([1, 0, -1]) + np.array([0, 60, 0])
             Path("images", owner, name).mkdir(parents=True, exist_ok=True)
             pixels = (colour + draw.normal(0, 12, (8, 8, 3))).clip(0, 255).astype(np.uint8)
             Image.fromarray(pixels).save(f"images/{owner}/{name}/{number}.png")
@@ -53,7 +53,7 @@ def run(backbone=TOY, **changes):
         "method": "logistic",
         "rounds": ROUNDS,
     }
-    return quorate.run(asked | {"evaluate": {"error_rate": 0.15, "personal": True}} | changes, verbose=False)
+    return quorate.run(asked | {"evaluate": {"error_rate": 0.1, "personal": True}} | changes, verbose=False)
 
 
 @pytest.fixture(scope="module")
@@ -68,7 +68,7 @@ def owners_of(result):
 
 def test_the_report_has_what_the_model_says_about_the_test_images(result):
     found, confidences, flagged = result.details.reliability, [], []
-    assert not found.no_promise, found
+    assert found.temperature > 1.2
     for name, owner in owners_of(result)[1].items():
         files = [owner.images.paths[i] for i in owner.parts.test]
         answers = result.answers(files)
@@ -79,15 +79,15 @@ def test_the_report_has_what_the_model_says_about_the_test_images(result):
         flagged += [a["unfamiliar"] for a in answers]
     assert found.confidence == pytest.approx(np.mean(confidences), abs=0.003)
     assert found.unfamiliar == pytest.approx(np.mean(flagged)) and found.unfamiliar < 0.05
-    assert "keeps an error rate of 15 %" in result.verdicts[-1] and "new site" in result.verdicts[-1]
+    assert "keeps an error rate of 10 %" in result.verdicts[-1] and "new site" in result.verdicts[-1]
 
 
-def test_an_overconfident_model_is_calibrated():
+def test_a_run_says_so_if_no_temperature_is_enough():
     result = run(method="zero_shot", rounds=ROUNDS | {"versions": 0}, evaluate={})
     found, files = result.details.reliability, sorted(Path("images/a").glob("*/*.png"))
-    assert found.uncalibrated - found.accuracy > 0.1
-    right = np.mean([name == file.parent.name for name, file in zip(result.predict(files), files, strict=True)])
-    assert result.predict_proba(files).max(axis=1).mean() == pytest.approx(right, abs=0.05)
+    assert found.temperature == 16 and found.accuracy + 0.1 < found.confidence < found.uncalibrated - 0.2
+    assert result.predict_proba(files).max(axis=1).mean() == pytest.approx(found.confidence, abs=0.03)
+    assert result.verdicts[-1].startswith("the probabilities mislead")
 
 
 def test_no_image_both_chooses_and_certifies(monkeypatch):
@@ -118,7 +118,7 @@ def test_another_rate_needs_no_new_run(result):
         other = quorate.load(result.folder, plugins=[TOY], error_rate=rate)
         return sum(not answer["unsure"] for answer in other.answers(files))
 
-    assert 0 == answered(0.001) < answered(0.15) < answered(0.4) == len(files)
+    assert 0 == answered(0.001) < answered(0.1) < answered(0.4) == len(files)
     said = command("predict", str(result.folder), "black.png", "--plugin", TOY, "--error-rate", "0.001").output
     assert "unsure of every image" in said and "2302 or more" in " ".join(said.split())
     with pytest.raises(ConfigError, match=r"write 0\.05 for 5 %"):

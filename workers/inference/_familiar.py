@@ -22,7 +22,7 @@ from quorate.workers.method import _FAMILIAR
 from quorate.workers.setting import Setting
 from quorate.workers.tensors import Tensors, below
 
-MOST_DIRECTIONS, IMAGES_PER_DIRECTION = 4, 60
+MOST_DIRECTIONS, IMAGES_PER_DIRECTION = 4, 125
 FEWEST_IMAGES = 50
 """With fewer training images even a rounded mean shows too much."""
 
@@ -30,8 +30,8 @@ STEP, STEP_WIDTH, STEP_IMAGES = 3.0, 5376, 200
 """Features of STEP_WIDTH numbers are rounded to multiples of STEP standard deviations. What an image shows in the mean
 grows with the root of the width and shrinks with the number of images. So does the step, up to STEP_IMAGES."""
 
-DIRECTION_STEP = 2.0
-"""The least step for the directions, which one image moves further than the mean."""
+DIRECTION_FACTOR, LEAST_DIRECTION_STEP = 4 / 3, 2.5
+"""One image moves the directions further than the mean, so their step is larger."""
 
 BLANK = tuple(Path(__file__).with_name("blank") / f"{colour}.png" for colour in ("black", "white"))
 NEARLY_BLANK = 0.1
@@ -68,9 +68,10 @@ def _outline_of_part(
     """The rounded mean (D,), the rounded directions (MOST_DIRECTIONS, D), and the mean square of what is left (1,)."""
     exact, width = gram[-1, :-1] / images, len(gram) - 1
     covariance = gram[:-1, :-1] / images - torch.outer(exact, exact)
-    step, direction_step = deviations / width**0.5, max(deviations, DIRECTION_STEP) / width**0.5
+    step = deviations / width**0.5
+    direction_step = max(DIRECTION_FACTOR * deviations, LEAST_DIRECTION_STEP) / width**0.5
     mean = _rounded(exact, step * _coarse(covariance.trace()).sqrt())
-    count = min(MOST_DIRECTIONS, images // IMAGES_PER_DIRECTION, width - 1)
+    count = min(MOST_DIRECTIONS, max(1, images // IMAGES_PER_DIRECTION), width - 1)
     main = _rounded(torch.linalg.eigh(covariance).eigenvectors[:, width - count :].flip(1), direction_step)
     main = main[:, main.any(dim=0)]
     directions = torch.linalg.qr(main).Q.T
