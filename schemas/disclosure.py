@@ -67,13 +67,14 @@ DISCLOSURES = (
         is_sent=lambda experiment: not (experiment.get("privacy") or experiment.get("secure_aggregation")),
     ),
     Disclosure(
-        "each client's exact accuracies, also of models of its own, how many test images its rare classes have, and "
-        "about how many patients or other groups its test images are of",
+        "each client's exact accuracies, also of models of its own, how many test images its rare classes have, how "
+        "many have a near copy in training, and about how many patients or other groups its test images are of",
         {
             "ClientResult": "metrics baselines comparisons",
             "Paired": "before after variance cubes images models",
             "Baselines": "zero_shot alone joint personal variance",
-            "metrics": "accuracy validation zero_shot examples tail tail_zero_shot tail_examples grouped_pairs",
+            "metrics": "accuracy validation zero_shot examples tail tail_zero_shot tail_examples grouped_pairs "
+            "copies_searched near_copies accuracy_without_copies",
         },
         when="unless `privacy.unit` is image or group, which also rules out the next two",
         is_sent=lambda experiment: not keeps_scores(experiment),

@@ -13,7 +13,7 @@ import torch
 from quorate.infra.clock import VirtualClock
 from quorate.infra.runtime import Runtime
 from quorate.orchestrator.engine.encoding import encode_images, encodes_first
-from quorate.orchestrator.engine.events import adapters, site_warnings
+from quorate.orchestrator.engine.events import _first_warnings, _site_classes, adapters
 from quorate.orchestrator.engine.liveness import LivenessMonitor
 from quorate.orchestrator.engine.registration import (
     CheckedDescriptions,
@@ -85,9 +85,9 @@ class Startup:
             domains={c: names for d in descriptions for c, names in d.domains.items()},
             classes=setting.classes, fingerprint=setting.fingerprint, unknown=self.simulator.unknown(clients),
             missing=sorted(task.site or "pool" for task in self.missing), **adapters(self.plan.method, clients),
-            **digests(setting.split),
+            **digests(setting.split), **_site_classes(descriptions),
         )  # fmt: skip
-        for reason in (reason for d in descriptions for reason in site_warnings(self.plan, d)):
+        for reason in _first_warnings(self.plan, descriptions):
             self.journal.record("warned", self.clock.now(), 0, reason=reason)
         ref = self.commits.put_setting(canonical(setting))
         state = self.start_from(self.init(ref, descriptions), setting)

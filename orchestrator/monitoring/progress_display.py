@@ -16,6 +16,7 @@ from quorate.orchestrator.formatting import counted, duration, percent, plain, p
 from quorate.orchestrator.monitoring.encoding_line import TASK, EncodingLine
 from quorate.orchestrator.status_line import LiveDisplay
 from quorate.schemas import events
+from quorate.schemas._site_classes import overview
 from quorate.schemas.evaluations import mean
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.messages import ALL, OVERDUE
@@ -177,6 +178,8 @@ class ProgressDisplay(LiveDisplay):
             f"{counted(len(facts.clients), 'client')} with {counted(images, 'image')}, "
             f"{counted(len(facts.classes), 'class') if facts.classes else 'captions'}{held_out}"
         )
+        for line in overview(facts.site_classes):
+            self._print(line)
         if self.experiment.simulate and self.experiment.simulate.dropout:
             self._print("simulated: some clients do not answer, so some updates are lost on purpose")
         effects = {} if self.experiment.evaluate.all_images else {"train": "no training images, not asked"}

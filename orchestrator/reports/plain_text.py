@@ -9,9 +9,11 @@ from pathlib import Path
 from rich.console import Console
 from rich.table import Table
 
+from quorate.infra import settings
 from quorate.orchestrator.formatting import ago, counted, listed, percent, plain, print_lines, share, size, table
 from quorate.orchestrator.reports import _sections, _tables
 from quorate.orchestrator.reports.verdict import verdicts
+from quorate.schemas._doubts import examples_file
 from quorate.schemas.class_scores import Scores, ranking_scores, weakest_first
 from quorate.schemas.messages import ALL
 from quorate.schemas.objective import ACCURACY
@@ -87,6 +89,7 @@ def print_summary(report: Report, folder: Path, console: Console) -> None:
         _print_tables([owners, *(section.table for section in _sections.sections(report))], console)
     for line in (*_meaning(report), *_budget(report), _ending(report, f"; {folder}/ holds the result")):
         print_lines(console, line, wrap=True)
+    _print_examples(report, console)
 
 
 def print_report(report: Report, console: Console) -> None:
@@ -97,8 +100,17 @@ def print_report(report: Report, console: Console) -> None:
         console.print(_client_table(report))
     for line in _figures(report):
         print_lines(console, line, wrap=True)
+    _print_examples(report, console)
     if report.adapter_sha256:
         print_lines(console, f"adapter sha256 {report.adapter_sha256}")
+
+
+def _print_examples(report: Report, console: Console) -> None:
+    """Say where the table of near copies is. A long path is not wrapped, so that it can be copied."""
+    if report.doubts and report.doubts.near_copies and report.doubts.near_copies.is_inflated:
+        file = examples_file(settings.read().cache, report.run)
+        where = f"in {file}" if file.is_file() else "at the owners; each worker's log names the file"
+        print_lines(console, f"near copies are listed {where}")
 
 
 def _print_tables(tables: Iterable[_tables.Rows | None], console: Console) -> None:

@@ -30,6 +30,9 @@ SIDE, COLOUR_SIDE = 64, 16
 
 SKETCH_BITS = 1024
 
+_OUTLINE_SIDE = 16
+"""Pixels along each side of an outline: a small grey picture that is stored whenever an image is decoded here."""
+
 BATCH = 1024
 """Images that are decoded before the results are stored. A task that is stopped loses no more than these."""
 
@@ -50,6 +53,10 @@ class Thumbnails:
         """The thumbnail of each image, for `brightness` and `colour`."""
         return self._get("thumbnail", files, SIDE**2 + 2 * COLOUR_SIDE**2, list)
 
+    def outlines(self, files: Mapping[str, str | Path]) -> dict[str, bytes]:
+        """The outline of each image: its brightness, row by row."""
+        return self._get("outline", files, _OUTLINE_SIDE**2, _outlines)
+
     def _get(
         self, kind: str, files: Mapping[str, str | Path], size: int, convert: Callable[[list[bytes]], list[bytes]]
     ) -> dict[str, bytes]:
@@ -62,8 +69,9 @@ class Thumbnails:
         for start in range(0, len(missing), BATCH):
             made = _read_all({content: Path(files[content]) for content in missing[start : start + BATCH]})
             values = dict(zip(made, convert(list(made.values())), strict=True))
+            outlines = zip(map("outline:{}".format, made), _outlines(list(made.values())), strict=True)
             with suppress(StoreError):
-                self._store.write({f"{kind}:{content}": value for content, value in values.items()})
+                self._store.write(dict(outlines) | {f"{kind}:{content}": value for content, value in values.items()})
             found |= values
         return found
 
@@ -115,6 +123,12 @@ def _small_jpeg(data: bytes) -> Image.Image | None:
 
 def _squashed(image: Image.Image, box: tuple[float, float, float, float] | None = None) -> Image.Image:
     return image.resize((SIDE, SIDE), Image.Resampling.BILINEAR, box)
+
+
+def _outlines(thumbnails: list[bytes]) -> list[bytes]:
+    return [
+        Image.frombytes("L", (SIDE, SIDE), t[: SIDE**2]).reduce(SIDE // _OUTLINE_SIDE).tobytes() for t in thumbnails
+    ]
 
 
 def _sketches(thumbnails: list[bytes]) -> list[bytes]:

@@ -25,6 +25,7 @@ from quorate.workers.data.owners import Owner, Owners
 from quorate.workers.data.train_test_split import Parts
 from quorate.workers.device import CPU
 from quorate.workers.execution._certifying import choosing_places
+from quorate.workers.execution._copy_search import CopySearch
 from quorate.workers.execution._doubt_sums import with_doubt
 from quorate.workers.execution._pairing import units_in_test
 from quorate.workers.execution._questions import Questions
@@ -122,6 +123,7 @@ class ClientTask:
     def evaluate(self) -> Iterator[ClientResult]:
         """The results of all clients, in order. Raises store errors and faults of this machine."""
         results, clients = dict[str, ClientResult](), dict[str, Evaluation]()
+        evaluated = dict[str, Evaluation]()
         for slot in self.task.clients:
             try:
                 results[slot.client], found = self._evaluate(slot)
@@ -132,6 +134,7 @@ class ClientTask:
                 failed = public_message(e, self.resources.site)
                 results[slot.client] = ClientResult(client=slot.client, failed=failed, unreadable=True)
                 continue
+            evaluated[slot.client] = found
             if slot.client in self._owners.clients and self.setting.experiment.objective != "captions":
                 clients[slot.client] = found
         with one_thread():
@@ -140,6 +143,8 @@ class ClientTask:
             if self.method._is_calibrated(self.setting.experiment.objective):
                 results |= with_doubt(results, clients, self.setting.experiment)
             self._compare(clients, results)
+            if self._may_be_last:
+                CopySearch.of(self.task, self.setting, self.method, self.resources).add_to(results, evaluated)
         self.keep(list(results.values()))
         if self.setting.experiment.privacy or not self.setting.experiment.evaluate.per_class:
             results = {client: result._without_doubt() for client, result in results.items()}

@@ -6,6 +6,7 @@ Nothing is rounded, and no single cell is left out: the other figures would then
 from collections.abc import Iterator
 from typing import Any
 
+from quorate.schemas._doubts import FOUND, NEAR_COPY_METRICS, SEARCHED
 from quorate.schemas.class_scores import Predictions, _by_number, _units
 from quorate.schemas.messages import ClientResult
 from quorate.schemas.policy import Policy
@@ -25,6 +26,8 @@ def allowed_part(result: ClientResult, policy: Policy) -> ClientResult:
     metrics, rare = dict(result.metrics), result.metrics.get("tail_examples", 0)
     if not policy.per_class or any(map(policy.is_too_few, (rare, metrics.get("examples", 0) - rare))):
         metrics = {name: value for name, value in metrics.items() if name not in RARE_CLASSES}
+    if any(map(policy.is_too_few, (metrics.get(FOUND, 0), metrics.get(SEARCHED, 0) - metrics.get(FOUND, 0)))):
+        metrics = {name: value for name, value in metrics.items() if name not in NEAR_COPY_METRICS}
     changes: dict[str, Any] = {name: found.model_copy(update={"histograms": {}}) for name, found in counted.items()}
     has_small_cell = any(policy.is_too_few(count) for found in counted.values() for count in _cells(found))
     if counted and (has_small_cell or not policy.per_class):

@@ -1,0 +1,114 @@
+"""Whole runs on data that leak, that contradict themselves, or whose sites name a class differently."""
+
+import csv
+from pathlib import Path
+
+import numpy as np
+import pytest
+from PIL import Image
+
+import quorate
+from quorate.orchestrator.export import model_card
+from quorate.orchestrator.storage import run_folder
+from quorate.orchestrator.storage.journal import read_journal
+from quorate.workers.execution import _copy_search
+from tests.support.site_federation import TOY, Federation, command
+from tests.support.toys import paint
+
+pytestmark = pytest.mark.slow
+ALARM = "the accuracy is probably too high"
+
+
+@pytest.fixture(autouse=True)
+def here(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("QUORATE_CACHE", str(tmp_path / "cache"))
+
+
+def run(backbone="small", partition=None, **changes):
+    data = {"name": "folder", "params": {"root": "images"}}
+    data["partition"] = partition or {"name": "iid", "params": {"clients": 3}}
+    asked = {
+        "name": "r", "model": {"backbone": {"name": backbone}}, "method": "logistic", "data": data,
+        "rounds": {"versions": 3, "in_flight": 3, "quorum": 3, "floor": 2}, "evaluate": {"alone": False},
+    }  # fmt: skip
+    return quorate.run(asked | changes, verbose=False)
+
+
+def draw(folder, kind, originals):
+    """Variants of random pictures, under names that say nothing. Returns the original of each file."""
+    random, origins = np.random.default_rng(0), {}
+
+    def picture(pixels):
+        return Image.fromarray(pixels.clip(0, 255).astype("u1")).resize((64, 64))
+
+    for number in range(originals):
+        scene = random.integers(0, 256, (8, 8, 3))
+        variants = {
+            "frames": [picture(0.8 * scene + 0.2 * random.integers(0, 256, scene.shape)) for _ in range(8)],
+            "slices": [picture(scene[:6, :6, 0] + random.normal(0, 10, (6, 6))) for _ in range(8)],
+            "mirrored": [picture(scene), *(picture(scene).transpose(way) for way in (0, 1, 3))],
+            "independent": [picture(scene)],
+        }
+        for variant in variants[kind]:
+            file = Path(folder, ("cat", "dog")[number % 2], f"{random.bytes(6).hex()}.jpg").absolute()
+            file.parent.mkdir(parents=True, exist_ok=True)
+            variant.save(file)
+            origins[str(file)] = number
+    return origins
+
+
+@pytest.mark.parametrize(("kind", "originals"), [("frames", 12), ("slices", 12), ("mirrored", 24)])
+def test_variants_without_names_raise_an_alarm_with_true_examples(kind, originals):
+    origins = draw("images", kind, originals)
+    result = run()
+    facts = run_folder.read_run_adapter(result.folder).facts
+    card = model_card.write(model_card.CardData(facts, result.details, read_journal(result.folder), None, 0))
+    report = command("report", "r").output
+    assert result.verdicts[0].startswith(ALARM) and ALARM in card and ALARM in report and "near_copies/r.csv" in report
+    _, *pairs = csv.reader(Path("cache/near_copies/r.csv").read_text().splitlines())
+    assert len(pairs) == result.details.doubts.near_copies.found
+    assert np.mean([origins[test] == origins[copy] for test, copy in pairs]) > 0.9
+
+
+def test_independent_pictures_raise_none_and_a_run_that_may_stop_early_searches_once(monkeypatch):
+    draw("images", "independent", 96)
+    search, calls = _copy_search.feature_points, []
+    monkeypatch.setattr(_copy_search, "feature_points", lambda x: calls.append(len(x)) or search(x))
+    copies = run(evaluate={"alone": False, "every": 1, "patience": 5}).details.doubts.near_copies
+    assert copies.searched > 15 and not copies.is_inflated and calls == [96]
+
+
+def test_a_site_sends_counts_and_keeps_the_names(tmp_path):
+    origins = draw(tmp_path / "north" / "images", "frames", 12)
+    federation = Federation(tmp_path)
+    copies = federation.run().report.doubts.near_copies
+    assert copies.is_inflated and "north" in copies.owners
+    assert (tmp_path / "north/private/near_copies/r.csv").is_file()
+    sent = b"".join(federation.received["north"])
+    assert not any(Path(file).stem.encode() in sent for file in origins)
+
+
+def test_the_largest_owner_is_named_and_personal_models_do_not_hide_the_joint_one():
+    for seed, (owner, count) in enumerate((("big", 160), ("north", 40), ("south", 40))):
+        random = np.random.default_rng(seed)
+        for name, colour in zip(
+            ("red", "blue")[:: -1 if owner == "big" else 1], ((200, 40, 40), (40, 40, 200)), strict=True
+        ):
+            Path("images", owner, name).mkdir(parents=True)
+            for i, pixels in enumerate(random.normal(colour, 30, (count, 8, 8, 3))):
+                Image.fromarray(pixels.clip(0, 255).astype("u1")).save(f"images/{owner}/{name}/{i}.png")
+    said = run(TOY, {"name": "by_domain"}, evaluate={"personal": True}).verdicts
+    assert said[0] == "the labels of big-0 contradict those of north-0, south-0: blue and red seem to be exchanged"
+    assert "the joint model is far worse than the owners' own at south-0, north-0" in said
+
+
+def test_a_run_warns_of_a_class_of_one_site_and_the_line_that_it_names_mends_that(tmp_path):
+    paint(tmp_path / "north" / "images", domains=("flat",), per_class=10)
+    (blue,) = (tmp_path / "north").rglob("blue")
+    blue.rename(blue.with_name("blue things"))
+    outcome = Federation(tmp_path).run()
+    assert any('`classes: {"blue things": "blue"}`' in warning for warning in outcome.report.warnings)
+    mended = Federation(tmp_path, data={"params": {"root": "images", "classes": {"blue things": "blue"}}}).run("again")
+    assert len(mended.report.classes) == len(outcome.report.classes) - 1
+    assert not any("has the class" in warning for warning in mended.report.warnings)
