@@ -51,7 +51,23 @@ COMMANDS = {
     "key-holder": "Run the second party of secure aggregation.",
     "version": "Print the version.",
 }
-"""Every command, in the order of the help. `run` is the function of that name in `cli/run.py`, and so on."""
+"""Every command. `run` is the function of that name in `cli/run.py`, and so on."""
+
+_GROUPS = {
+    "Train": ("demo", "init", "check", "run", "list"),
+    "Read the results": ("runs", "report", "compare", "evaluate", "review"),
+    "Use a model": ("predict", "serve", "export"),
+    "Coordinate sites": ("up", "site", "submit", "watch", "cancel"),
+    "At a site": ("join", "approve", "ledger"),
+    "On your own servers": ("worker", "service", "gateway", "relay", "keys", "key-holder"),
+}
+"""The headings of the help. All other commands come last, as tools."""
+
+_START = """\
+\b
+Start with your images:  quorate init FOLDER
+Or without any:          quorate demo
+Help for one command:    quorate COMMAND --help"""
 
 OWN_SETTINGS = ("demo", "init", "join", "up", "worker")
 """Commands that never take the settings of a public coordinator in the current folder."""
@@ -75,11 +91,14 @@ class Commands(click.Group):
 
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
         """Write the table, for which nothing is imported."""
-        with formatter.section("Commands"):
-            formatter.write_dl(list(COMMANDS.items()))
+        tools = tuple(name for name in COMMANDS if not any(name in names for names in _GROUPS.values()))
+        width = max(map(len, COMMANDS))  # so that the columns of all groups line up
+        for heading, names in (_GROUPS | {"Tools": tools}).items():
+            with formatter.section(heading):
+                formatter.write_dl([(name.ljust(width), COMMANDS[name]) for name in names])
 
 
-@click.group(cls=Commands, context_settings={"help_option_names": ["-h", "--help"]})
+@click.group(cls=Commands, epilog=_START, context_settings={"help_option_names": ["-h", "--help"]})
 @click.version_option(__version__, message="%(version)s")
 @click.pass_context
 def quorate(ctx: click.Context) -> None:
