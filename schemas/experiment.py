@@ -43,7 +43,7 @@ Section = TypeVar("Section", bound=Frozen)
 class Data(Frozen):
     """A data set by name and params, and how its images are divided.
 
-    name, params: the plugin that reads the images, and its parameters.
+    name: the plugin that reads the images, such as `folder` or `csv`. params: its parameters, such as `root`.
     split: how each client's images are split 60/20/20: `stratified` by class, or by one `permutation`, as in FedCLIP's
     code. hold_out: domains that are only evaluated. partition: divides the images among clients; null is one client.
     """
@@ -73,7 +73,7 @@ class Model(Frozen):
     inner_blocks: also encode statistics of three inner blocks of the image tower, which keep the texture that the
     embedding has lost. `logistic` uses them; other methods take the embedding, from the same cache.
     prompts: texts with `{}` for the class name; their features are averaged.
-    classes: null stands for the classes of all clients, sorted.
+    classes: the names of the classes, in their order; null takes the classes of all clients, sorted.
     """
 
     fit: Fit | None = Field(default=None, exclude_if=operator.not_)  # first, because `_complete` reads it
@@ -220,7 +220,7 @@ class Experiment(Frozen):
     """A complete experiment. Either `data` or `sites` is set.
 
     name: what its runs are called. seed: decides who owns what, every order of images, and who answers in time.
-    data: the images of simulated clients, all of which the pool runs. sites: the names of the sites that take part.
+    data: the images of a simulation, and who owns them. sites: the names of the sites that take part.
     objective: what an image has: one class (`single_label`), any number of them (`multi_label`), or `captions`.
     start_from: an earlier result whose model becomes version 0: the name or folder of a run, an adapter file, or the
     folder of an export. Images keep their parts. Unset, `model.prompts` and `model.inner_blocks` are as before, and
@@ -228,11 +228,11 @@ class Experiment(Frozen):
     public: a data set of public images, for methods that need one; only workers of the pool read it.
     model: the frozen CLIP and its texts. method: what the clients train, and how the server merges it.
     rounds: when a round closes. selector: whom to ask. aggregator: how many updates become one step.
-    codec: how an update is packed. transforms: what is done to an update before.
-    privacy: differential privacy per client. secure_aggregation: hides each update from the orchestrator; `true` takes
-    the defaults.
+    codec: how an update is compressed. transforms: steps applied to an update before compression, such as clipping.
+    privacy: differential privacy per client, image or group. secure_aggregation: hides each update from the
+    orchestrator; `true` takes the defaults.
     evaluate: when clients measure the accuracy. simulate: how slow simulated clients are; null is as fast as they are.
-    start_s: the deadline of tasks that precede version 0.
+    start_s: how many seconds the sites have to answer at the start of a run, before version 0.
     pause_s: how long a version waits for absent sites that it needs, before `rounds.retries` count.
     device: where clients train: `cpu`; `cuda`, which needs workers with a GPU; or `auto`, each worker's GPU if it has
     one and training there is faster.

@@ -40,7 +40,8 @@ class AdaptiveClip(Frozen):
 class Privacy(Frozen):
     """Differential privacy.
 
-    epsilon, delta: the budget of each unit for the whole run.
+    epsilon: the privacy budget of each unit for the whole run. A smaller one protects more, and costs more accuracy.
+    delta: the slack of the guarantee. Keep it well below one divided by the number of units.
     unit: what is hidden: all training images of a `client`, one `image`, or one `group`, such as a patient. With the
     last two, clients add the noise, `clip` (0.4) bounds a unit's gradient, and `participations` is `rounds.versions`.
     clip: the L2 norm to which a longer update is scaled down. participations: the most updates that count per client.
