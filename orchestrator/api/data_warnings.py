@@ -5,9 +5,11 @@ import os
 from collections.abc import Iterator
 from pathlib import Path
 
+from quorate.orchestrator.api.discovery._doubts import doubts_of
 from quorate.orchestrator.api.discovery.columns import divide_alike
 from quorate.orchestrator.api.discovery.masks import find_masks, masks_among
-from quorate.orchestrator.formatting import counted, path_text
+from quorate.orchestrator.api.discovery.search import _UNLABELLED
+from quorate.orchestrator.formatting import counted, listed, path_text
 from quorate.workers.class_texts import join_quoted
 from quorate.workers.data.image_tables import MAYBE_MISSING
 from quorate.workers.data.images import Images, Indices
@@ -15,12 +17,14 @@ from quorate.workers.data.owners import Owner, Owners
 
 
 def data_warnings(images: Images, owners: Owners) -> list[str]:
-    """All warnings about a data set and its owners. Opens only a few files."""
+    """All warnings about a data set and its owners. Decodes only a few files."""
     return [
         *images.warnings,
         *_missing_values(images),
         *_never_trained(owners),
-        *_no_shared_class(images),
+        *_untested(owners),
+        *_unlabelled(images),
+        *(doubt.text for doubt in doubts_of(images, owners)),
         *_classes_are_groups(images),
         *_masks(images),
     ]
@@ -61,10 +65,17 @@ def share_no_class(images: Images) -> bool:
     return images.objective == "single_label" and len(owners) > 1 and len(pairs) == len(images.classes)
 
 
-def _no_shared_class(images: Images) -> Iterator[str]:
-    if share_no_class(images):
-        hint = 'if the folders are classes with patients or parts in them, set `layout: "{class}/{group}/*"`'
-        yield f"no two owners share a class ({hint})"
+def _untested(owners: Owners) -> Iterator[str]:
+    """A warning if some clients have no test image. If none has, that is a doubt about the reading."""
+    names = [name for name, owner in owners.clients.items() if not len(owner.parts.test)]
+    if names and len(names) < len(owners.clients):
+        hint = "add images; for simulated owners, set `at_least: 10` in the partition `dirichlet`, or use fewer clients"
+        yield f"no test image, and so no score: {listed(names, 4)} ({hint})"
+
+
+def _unlabelled(images: Images) -> Iterator[str]:
+    for name in filter(_UNLABELLED.fullmatch, images.classes):
+        yield f"the class {name!r} may hold images without a label (if so, leave its folder out with `exclude`)"
 
 
 def _classes_are_groups(images: Images) -> Iterator[str]:

@@ -17,6 +17,7 @@ from quorate.infra.state import StateStore
 from quorate.infra.stream import Stream
 from quorate.orchestrator import run as runs
 from quorate.orchestrator.api import run_names
+from quorate.orchestrator.api._corrected_labels import label_warning
 from quorate.orchestrator.api.progress import Progress, Reporter
 from quorate.orchestrator.api.signals import Interrupts
 from quorate.orchestrator.experiment import preflight
@@ -142,11 +143,11 @@ def _choose(
     else:
         experiment = runs.continued(experiment, runtime, chosen)
     reopen = run_names.can_reopen(runtime, chosen, experiment)
-    message = (
-        f"run {chosen} has failed before, and goes on" if reopen else _ended(runtime, chosen, experiment) or message
-    )
-    if message and not quiet:
-        print_error(message)
+    ended = "" if reopen else _ended(runtime, chosen, experiment)
+    message = f"run {chosen} has failed before, and goes on" if reopen else ended or message
+    if not quiet:
+        for line in filter(None, (message, "" if ended else label_warning(chosen, runtime.blobs, settings.read()))):
+            print_error(line)
     return experiment, chosen, reopen
 
 

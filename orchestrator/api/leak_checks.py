@@ -4,7 +4,11 @@ from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
+import numpy as np
+
+from quorate.orchestrator.api.discovery._groups import GroupSearch, setting
 from quorate.orchestrator.formatting import counted, path_text
+from quorate.workers.data.images import Images
 from quorate.workers.data.owners import Owner, Owners
 from quorate.workers.data.train_test_overlap import copy_keys, find_overlap, find_shared_groups
 
@@ -16,6 +20,7 @@ def leak_warnings(owners: Owners) -> Iterator[str]:
     if any(owner.images.is_pinned for owner in everyone):
         return
     yield from _groups(everyone)
+    yield from _missed_groups(everyone)
     yield from _untested(owners)
     if owners.objective == "single_label":
         yield from _two_classes(everyone)
@@ -37,6 +42,22 @@ def _groups(owners: Sequence[Owner]) -> Iterator[str]:
             f"groups on both sides of the split that the data give: {counted(len(pairs), 'test image')}, such as "
             f"{tested}, of the same group as {trained}; the accuracy will look better than it is "
             "(move each group to one side, or let Quorate make the split)"
+        )
+
+
+def _missed_groups(owners: Sequence[Owner]) -> Iterator[str]:
+    """The search of `quorate init`, for a file that was written without it. It tries only names and folders."""
+    own = [owner.images for owner in owners]
+    images = Images(
+        paths=[path.absolute() for images in own for path in images.paths],
+        labels=np.concatenate([images.labels for images in own]),
+        domains=tuple(domain for images in own for domain in images.domains),
+        classes=own[0].classes,
+    )
+    if not any(images.groups for images in own) and (found := GroupSearch(images, Path()).found):
+        yield (
+            f"there seem to be groups by {found[0]}, whose images may be both trained and tested on "
+            f"(to keep them together, {setting(found)})"
         )
 
 

@@ -4,12 +4,15 @@ import json
 import os
 import re
 from collections.abc import Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from math import ceil
 from pathlib import Path
 from typing import Any
 
 from quorate.orchestrator.api.data_warnings import share_no_class
+from quorate.orchestrator.api.discovery._decision import Offer, decide
+from quorate.orchestrator.api.discovery._options import Option, Question
+from quorate.orchestrator.api.discovery._trial import SIMULATED_OWNERS, read
 from quorate.orchestrator.api.discovery.icons import (
     COLOURS,
     DARK,
@@ -21,26 +24,22 @@ from quorate.orchestrator.api.discovery.icons import (
     has_icons,
 )
 from quorate.orchestrator.api.discovery.reading import Choices, Reading
-from quorate.orchestrator.api.discovery.search import search
-from quorate.orchestrator.api.discovery.summary import MOST_NAMES, listed, summary
+from quorate.orchestrator.api.discovery.summary import MOST_NAMES, _summary_of, listed
 from quorate.orchestrator.api.image_shapes import choose_fit
 from quorate.orchestrator.formatting import counted
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import DataError
 from quorate.schemas.experiment import Data, Model
-from quorate.schemas.objective import FEWEST_CLASSES
 from quorate.workers.class_texts import PUBLISHED
+from quorate.workers.data._opened_once import remembering_files
 from quorate.workers.data.images import Images
-from quorate.workers.data.owners import Owners, owners_of, read_images
-from quorate.workers.data.part_names import part_named
+from quorate.workers.data.owners import Owners
 from quorate.workers.data.table_columns import COLUMNS
 from quorate.workers.models._recommended import pinned
 from quorate.workers.models.small import Small
 
-__all__ = ["Proposal", "propose", "propose_site", "run_name"]
+__all__ = ["SIMULATED_OWNERS", "Proposal", "propose", "propose_site", "run_name"]
 __all__ += ["COLOURS", "DARK", "FLAT", "ICON_SIDE", "MOSTLY", "MOST_NAMES", "SAMPLE", "THUMBNAIL"]  # offered by 0.4
-
-SIMULATED_OWNERS = 4
 
 PHOTOS = PUBLISHED
 AUTO_PRECISION = f"{{name: {PHOTOS}, params: {{precision: auto}}}}"
@@ -89,13 +88,11 @@ class Proposal:
     found: tuple[str, ...] = ()
 
 
+@remembering_files()
 def propose(images: Path, root: str, name: str, cache: Path, choices: Choices | None = None) -> Proposal:
     """An experiment for a folder or a table. root: that path as the file names it. Raises DataError, ConfigError."""
-    readings = search(source := Path(os.path.abspath(images)), choices or Choices(), cache)
-    readings, data, found = _read_first(readings, cache)
-    if len(found.classes) < FEWEST_CLASSES[found.objective]:
-        raise DataError(f"{root} has a single class, {found.classes[0]!r}: a classifier needs two")
-    data, owners, note = _with_owners(data, found)
+    decision = decide(source := Path(os.path.abspath(images)), choices or Choices(), cache)
+    data, found, owners, note = decision.trial.data, decision.trial.images, decision.trial.owners, decision.trial.note
     backbone, reason = _backbone(owners)
     fit, why = choose_fit(found.paths, Model.model_validate(backbone).backbone)
     in_flight = len(owners.clients)
@@ -117,24 +114,24 @@ def propose(images: Path, root: str, name: str, cache: Path, choices: Choices | 
         evaluate=PERSONAL if found.objective == "single_label" else "",
     )
     chosen = f"backbone {backbone}: {reason}" + (f"\nfit {fit}: {why}" if fit else "")
-    return Proposal(text, owners, chosen, summary(readings, found, owners, note))
+    return Proposal(text, owners, chosen, _summary_of(decision))
 
 
+@remembering_files()
 def propose_site(images: Path, root: str, cache: Path, choices: Choices | None = None) -> Proposal:
     """The same for the file of a site, which is one client. Raises DataError, ConfigError."""
     choices = choices or Choices()
-    readings = search(source := Path(os.path.abspath(images)), choices, cache)
-    readings, data, found = _read_first([_as_one_client(reading, choices) for reading in readings], cache)
+    decision = decide(source := Path(os.path.abspath(images)), choices, cache, is_site=True)
+    data, found = decision.trial.data, decision.trial.images
     if data.name == "folder" and not choices.layout and share_no_class(found):
-        raise DataError(
-            f"{root}: are {listed(found.classes, 2)} classes or patients? The names of classes leave the site",
-            hint="say what the folders mean, e.g. --layout '{class}/{group}/*' or --layout '{domain}/{class}/*'",
-        )
-    owners = owners_of(found, data, seed=0, site="site")
+        layout = tuple(text.replace("{owner}", "{domain}") for text in decision.trial.reading.option[1::2])
+        offers = [*decision.others, Offer(Option(layout=layout), decision.trial)]
+        message = f"{root}: are {listed(found.classes, 2)} classes or patients? The names of classes leave the site"
+        raise Question(message, [(offer.option, offer.gives()) for offer in offers])
     text = SITE_TEXT.format(data=_data_text(data, source, root), classes=_classes_text(found))
     if data.hold_out:
         text += f"  {_hold_out_text(data)}\n"
-    return Proposal(text, owners, found=summary(readings, found, owners, "this site"))
+    return Proposal(text, decision.trial.owners, found=_summary_of(decision))
 
 
 def run_name(folder: Path) -> str:
@@ -146,52 +143,12 @@ def run_name(folder: Path) -> str:
 def _read_first(readings: list[Reading], cache: Path) -> tuple[list[Reading], Data, Images]:
     """Read the best reading, or the folders if a table with the same classes fails. Returns the readings from it on."""
     try:
-        return readings, *_read(readings[0], cache)
+        return readings, *read(readings[0], cache)
     except DataError as e:
         best, *others = readings
         if [r.name for r in readings[:2]] != ["csv", "folder"] or others[0].classes.keys() != best.classes.keys():
             raise
         return _read_first([others[0].changed({}, f"warning: a table is not used: {e}"), *others[1:]], cache)
-
-
-def _read(reading: Reading, cache: Path) -> tuple[Data, Images]:
-    """The data of a reading and their images. They skip unreadable files if there are any. Raises DataError."""
-    data = Data(name=reading.name, params=dict(reading.params))
-    try:
-        images = read_images(data, cache)
-    except DataError:
-        data = Data(name=reading.name, params={**reading.params, "on_unreadable": "skip"})
-        images = read_images(data, cache)
-    for_testing = () if images.parts else (name for name in set(images.domains) if part_named(name) in ("val", "test"))
-    return data.model_copy(update={"hold_out": tuple(sorted(for_testing))}), images
-
-
-def _with_owners(data: Data, images: Images) -> tuple[Data, Owners, str]:
-    """The data with a partition if they need one, their owners, and a note on these. Raises DataError."""
-    owners = owners_of(images, data, seed=0)
-    if images.clients:
-        return data, owners, "as the data name them"
-    partition, note = Choice(name="by_domain"), "each domain is an owner"
-    if len({domain for owner in owners.clients.values() for domain in owner.domains}) == 1:
-        units = len(set(images.groups)) + images.groups.count("") if images.groups else len(images)
-        partition = Choice(name="dirichlet", params={"clients": max(1, min(SIMULATED_OWNERS, units - 1))})
-        note = "there is only one domain, so the owners are simulated"
-    data = data.model_copy(update={"partition": partition})
-    return data, owners_of(images, data, seed=0), note
-
-
-def _as_one_client(reading: Reading, choices: Choices) -> Reading:
-    """The reading with domains in place of guessed owners, because the names of a site's clients leave it."""
-    params = dict(reading.params)
-    if "layout" in params and not choices.layout:
-        params["layout"] = [text.replace("{owner}", "{domain}") for text in params["layout"]]
-    if reading.name == "csv":
-        params["file"] = Path(str(params["file"]).replace("{owner}", "{domain}"))
-    if reading.name == "csv" and "client" not in choices.columns and reading.owners:
-        params["columns"] = {**params.get("columns", {}), "client": None}
-    if reading.name == "huggingface" and "client" not in choices.columns:
-        params.pop("client", None)
-    return replace(reading, params=params)
 
 
 def _backbone(owners: Owners) -> tuple[str, str]:

@@ -121,8 +121,8 @@ def _odd(folder: Path, **columns: list[object]) -> Path:
     [
         ({"image": [None, None]}, "row 1: no image"),
         ({"image": [{"bytes": b"no image", "path": None}] * 2}, "cannot read .*: not an image"),
-        ({"label": [0, None]}, "row 2: no label"),
-        ({"label": [0, -1]}, "row 2: no label"),
+        ({"label": [None, None]}, "no row has a label"),
+        ({"label": [-1, -1]}, "no row has a label"),
         ({"domain": ["a", "\u202eb"]}, "row 2: domain .* is not the name of a domain"),
     ],
 )

@@ -141,8 +141,13 @@ def test_no_row_is_lost_in_a_note_that_a_stray_quotation_mark_opens(root: Path, 
 
 @pytest.mark.parametrize("missing", ["nan", "<NA>", "#N/A", "#REF!"])
 def test_what_programs_write_for_a_missing_value_is_no_class_and_no_client(root: Path, missing: str) -> None:
-    with pytest.raises(DataError, match=f"row 3: no label: {missing} stands for a missing value"):
-        read_table(_file(root, f"path,label\na/1.png,cat\na/2.png,{missing}\n"))
+    file = _file(root, f"path,label\na/1.png,cat\na/2.png,{missing}\n")
+    if missing == "#REF!":  # a broken formula
+        with pytest.raises(DataError, match=f"row 3: no label: {missing} stands for a missing value"):
+            read_table(file)
+    else:
+        images = read_table(file)
+        assert (images.classes, images.notes) == (("cat",), (f"left out (no label): {root / 'a/2.png'}",))
     with pytest.raises(DataError, match=f"row 2: no client: {missing} stands"):
         read_table(_file(root, f"path,label,client\na/1.png,cat,{missing}\n"))
 
@@ -197,7 +202,7 @@ def test_a_wrong_path_is_told_before_the_files_behind_it_are_looked_at(root: Pat
 WRONG = {
     "path,label\na/1.png,cat\na/2.png\n": "row 3: 1 cells for 2 columns",
     "path,label\na/1.png,cat,dog\n": "row 2: 3 cells for 2 columns",
-    "path,label\n\na/1.png,\n": "row 3: no label",
+    "path,label\n\na/1.png,\n": "no row has a label",
     "path,label\n,cat\n": "row 2: no path",
     "path,lable\na/1.png,cat\n": "row 1: no column 'label' (did you mean 'lable'? Then rename it",
     "file,kind\na/1.png,cat\n": "row 1: no column 'path' (say which of these it is, e.g. `columns: {path: file}`",
@@ -259,8 +264,8 @@ def test_skip_leaves_out_files_and_never_rows_that_are_wrong(root: Path) -> None
     text = "path,label\na/1.png,cat\na/9.png,dog\n"
     images = read_table(_file(root, text), "skip")
     assert (len(images), images.skipped, images.classes) == (1, (root / "a/9.png",), ("cat",))
-    with pytest.raises(DataError, match="row 4: no label"):
-        read_table(_file(root, f"{text}a/2.png,\n"), "skip")
+    with pytest.raises(DataError, match="row 4: no path"):
+        read_table(_file(root, f"{text},cat\n"), "skip")
     with pytest.raises(DataError, match="none of 1 files can be read"):
         read_table(_file(root, "path,label\na/9.png,dog\n"), "skip")
 

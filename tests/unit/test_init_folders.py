@@ -59,7 +59,9 @@ def test_the_layout_is_found(template: str, layout: str | None, owners: int, gro
     result = found("data")
     assert result.labels() == expected
     assert result.params.get("layout") == (layout and [layout])
-    assert len(result.owners.clients) == (owners or 4) and ("simulated" in result.said) == (not owners)
+    assert len(result.owners.clients) in ([owners] if owners else [3, 4])  # 10 images are too few to test four
+    assert ("simulated" in result.said) == (not owners)
+    assert all(len(owner.parts.test) for owner in result.owners.clients.values())
     assert len(set(result.images.groups)) == groups
     assert f"2 classes: cat ({len(expected) // 2}), dog ({len(expected) // 2})" in result.said
     if "{s}" in template:
@@ -355,5 +357,7 @@ def test_real_images_with_the_extension_of_the_masks_are_kept() -> None:
 def test_classes_at_uneven_depths_get_readings_that_lose_nothing() -> None:
     photos("data/ok/{i}.png", i=range(20))
     photos("data/defect/{c}/{i}.png", c=["crack", "dent"])
-    said = found("data").said
-    assert "classes defect, ok): --layout '{class}/**'" in said and "crack, dent, ok): --layout '**/{class}/*'" in said
+    result = found("data")
+    assert (result.images.classes, len(result.images)) == (("crack", "dent", "ok"), 30)
+    assert "because 20 images of 30 are left out" in result.said
+    assert "classes defect, ok): --layout '{class}/**'" in result.said

@@ -186,9 +186,9 @@ def test_a_table_in_an_old_encoding_is_named_and_then_read() -> None:
 
 def test_all_mistakes_of_a_table_are_listed() -> None:
     _pets()
-    table("data/labels.csv", "id,label", "s0{i},cat", "s10,", "s11,nan", "s12,dog", "s00,dog,7")
+    table("data/labels.csv", "id,label", "s0{i},cat", ",dog", "s11,#REF!", "s12,dog", "s00,dog,7")
     done = CliRunner().invoke(init, ["data", "--column", "label=label"])
-    assert "row 7: no label" in done.stderr and "row 8: no label: nan" in done.stderr
+    assert "row 7: no path" in done.stderr and "row 8: no label: #REF!" in done.stderr
     assert "row 10: 3 cells for 2 columns" in str(done.exception) and not done.exception.others
 
 

@@ -19,6 +19,8 @@ from quorate.schemas.collected_errors import ErrorCollector
 from quorate.schemas.errors import DataError
 from quorate.schemas.names import matching_name, normalise_name
 from quorate.schemas.validation_errors import shorten, suggestion
+from quorate.workers.data._dicom_files import without_extras
+from quorate.workers.data._group_rules import Rules, with_groups
 from quorate.workers.data.file_tree import SIDE_FILES, folder_entries, is_folder, left_out
 from quorate.workers.data.images import NO_DOMAIN, Images, ListedImage, OnUnreadable, Part, build_images, check_files
 from quorate.workers.data.layouts import Listing, list_layout, with_split, with_split_lists
@@ -52,6 +54,7 @@ def read_folders(
     layout: Sequence[str] = (),
     exclude: Sequence[str] = (),
     split_lists: str | None = None,
+    groups: Rules = (),
 ) -> Images:
     """The images in the class folders under a root, sorted by domain, class and file name (ImageFolder's order).
 
@@ -70,8 +73,10 @@ def read_folders(
     _refuse_split_as_classes(listed)
     if expected is not None:
         _refuse_unexpected(root, listed, expected)
-    images = build_images(*check_files(listed, root, on_unreadable))
-    images = with_patients(replace(images, ignored=listing.ignored, notes=listing.notes, splits=listing.splits))
+    listed, extras = without_extras(listed)
+    images = with_groups(build_images(*check_files(listed, root, on_unreadable)), groups, root)
+    notes = (*listing.notes, *extras)
+    images = with_patients(replace(images, ignored=listing.ignored, notes=notes, splits=listing.splits))
     if layout or split_lists:
         return with_split(images, listing.parts)
     return complete_split(images, listing.parts) if listing.parts else images

@@ -19,7 +19,10 @@ from quorate.schemas.base import Label, Shown
 from quorate.schemas.collected_errors import ErrorCollector
 from quorate.schemas.errors import DataError
 from quorate.schemas.names import matching_name
+from quorate.schemas.objective import Objective
 from quorate.schemas.validation_errors import shorten, suggestion
+from quorate.workers.data._dicom_files import without_extras
+from quorate.workers.data._group_rules import Rules, with_groups
 from quorate.workers.data.file_tree import left_out, list_files
 from quorate.workers.data.image_index import ImageIndex
 from quorate.workers.data.image_texts import build_with_texts, parse_caption, parse_flag, parse_list, split_labels
@@ -46,6 +49,9 @@ MISSING = {"nan", "NaN", "<NA>", "#N/A", "#REF!", "#VALUE!", "#NAME?", "#DIV/0!"
 MAYBE_MISSING = {"NA", "na", "N/A", "n/a", "NULL", "Null", "null", "None", "NAN", "\\N", "?", "-", "."}
 """What R, databases and people write for one. These may also be real names."""
 
+_NO_LABEL = {"", "nan", "NaN", "<NA>", "#N/A", "unlabeled", "unlabelled", "Unlabeled", "Unlabelled"}
+"""The cells of images that have no label yet. Others of MISSING show that a formula is broken."""
+
 CHECKED_FIRST = 1000
 """Rows whose files are checked before the other rows are parsed."""
 
@@ -71,6 +77,7 @@ def read_table(
     one_hot: bool = False,
     header: bool = True,
     index: ImageIndex | None = None,
+    groups: Rules = (),
 ) -> Images:
     """The images of a table, or of all that match a path with fields, sorted by domain, class and path.
 
@@ -81,16 +88,17 @@ def read_table(
     tables = [open_image_table(path, columns or {}, encoding, label_columns, header=header) for path in files]
     _refuse_unlike(tables)
     finders = [TableFiles(path, fields, index) for path, fields in files.items()]
-    rows = _rows(list(zip(tables, finders, strict=True)), separator, one_hot=one_hot)
+    unlabelled: list[Path] = []
+    rows = _rows(list(zip(tables, finders, strict=True)), separator, unlabelled, one_hot=one_hot)
     listed = _listed(rows, file, classes or {}, on_unreadable)
     if not tables[-1].text.ended:
         _refuse_truncated(listed, tables[-1])
-    if tables[0].objective == "single_label" or one_hot:
-        readable, skipped = check_files(listed, file, on_unreadable)
-        images = build_images(sorted(readable, key=_order), sorted(skipped))
-    else:
-        images = build_with_texts(listed, tables[0].objective, file, on_unreadable)
-    images = _with_notes(with_patients(images), tables, index)
+    named = {*unlabelled, *(image.path for image in listed)} if index else set()
+    listed, extras = without_extras(listed)
+    images = _built(listed, "single_label" if one_hot else tables[0].objective, file, on_unreadable)
+    images = replace(images, notes=(*left_out(list(map(str, unlabelled)), "no label"), *extras))
+    images = with_groups(images, groups, index.root if index else next(iter(files)).parent)
+    images = _with_notes(with_patients(images), tables, index, named)
     if "split" in tables[0].places:
         return images
     names = split_names(list(files.values())) or split_names(list(index.images.values()) if index else [])
@@ -102,6 +110,13 @@ def index_images(root: Path, layout: Sequence[str] = (), exclude: Sequence[str] 
     tree = list_files(root, exclude)
     matched = match_layout(tree, layout)
     return ImageIndex(root, matched, outside=[path for path in tree.images if path not in matched])
+
+
+def _built(listed: Sequence[ListedImage], objective: Objective, file: Path, on_unreadable: OnUnreadable) -> Images:
+    if objective != "single_label":
+        return build_with_texts(listed, objective, file, on_unreadable)
+    readable, skipped = check_files(listed, file, on_unreadable)
+    return build_images(sorted(readable, key=_order), sorted(skipped))
 
 
 def _refuse_unlike(tables: Sequence[ImageTable]) -> None:
@@ -133,22 +148,29 @@ def _refuse_without_files(listed: Sequence[ListedImage]) -> None:
         raise DataError(message, hint="set data.params.root to the folder with the images: they are then found by name")
 
 
-def _with_notes(images: Images, tables: Sequence[ImageTable], index: ImageIndex | None) -> Images:
-    """The images with sentences on the columns and files that are not used."""
+def _with_notes(images: Images, tables: Sequence[ImageTable], index: ImageIndex | None, named: set[Path]) -> Images:
+    """The images with sentences on the columns and files that are not used. named: the files of all rows."""
     notes = [f"ignored columns of {table.text.file}: {', '.join(table.ignored)}" for table in tables if table.ignored]
     if index:
-        listed = {*images.paths, *images.skipped}
-        notes += left_out([path for path in index.images if index.root / path not in listed], "not in the table")
+        notes += left_out([path for path in index.images if index.root / path not in named], "not in the table")
         notes += left_out(index.outside, "outside the layout")
     warnings = [
         f"the column {name!r} seems to name a patient, part or video, whose images may now be both trained and tested "
         f"on (keep them together with `columns: {{group: {name}}}`)"
         for name in tables[0].ignored
-        if is_group_name(name) and not images.groups
+        if is_group_name(name) and not images.groups and _repeats(name, tables[0])
     ]
     if "group" in tables[0].places and (alone := images.groups.count("") if images.groups else len(images)):
         warnings = [f"{alone:,} of the images have no group, so each is split on its own (fill in the column)"]
     return replace(images, notes=(*notes, *images.notes), warnings=(*images.warnings, *warnings[:1]))
+
+
+def _repeats(column: str, table: ImageTable) -> bool:
+    """Whether a column has the same value in two rows."""
+    rows = (cells for _, cells in table.text.rows(table.text.top))
+    place = next(rows).index(column) if table.has_header else int(column) - 1
+    values = [cells[place] for cells in rows if place < len(cells) and cells[place]]
+    return len(set(values)) < len(values)
 
 
 @contextmanager
@@ -164,9 +186,9 @@ def _without_garbage_collection() -> Iterator[None]:
 
 
 def _rows(
-    tables: Sequence[tuple[ImageTable, TableFiles]], separator: str | None, *, one_hot: bool
+    tables: Sequence[tuple[ImageTable, TableFiles]], separator: str | None, unlabelled: list[Path], *, one_hot: bool
 ) -> Iterator[ListedImage]:
-    """The rows below the headers. Raises DataError for all rows that are wrong.
+    """The rows below the headers. Adds files without a label to `unlabelled`. Raises DataError for all wrong rows.
 
     A file may be listed only once, or it could be both trained on and tested on. With several labels or
     captions its rows are joined later, and a row gives an image for each of its texts.
@@ -179,6 +201,9 @@ def _rows(
             try:
                 image = _image(cells, table, known, files, at)
                 _refuse_swallowed_rows(cells, table, files.paths, at)
+                if table.objective == "single_label" and not image.label:
+                    unlabelled.append(image.path)
+                    continue
                 texts = None if table.objective == "single_label" else _texts(cells, table, separator, at)
                 if texts is not None and one_hot and len(texts) != 1:
                     hint = "with one_hot, each row needs exactly one"
@@ -193,6 +218,8 @@ def _rows(
             seen.add(str(image.path))
             yield from [image] if texts is None else (image._replace(label=text) for text in texts or [""])
     problems.raise_errors()
+    if unlabelled and not seen:
+        raise DataError(f"{tables[0][0].text.file}: no row has a label", hint="fill them in, or name another column")
 
 
 def _texts(cells: Sequence[str], table: ImageTable, separator: str | None, at: str) -> list[str]:
@@ -214,11 +241,12 @@ def _image(
         hint = f"a cell that contains {table.text.separator!r} needs quotation marks"
         raise DataError(f"{at}{len(cells)} cells for {table.width} columns", hint=hint)
     values: dict[str, Any] = {}
+    is_labelled = "label" not in table.places or cells[table.places["label"]] not in _NO_LABEL
     for column, i in table.places.items():
         text = cells[i]
         if column == "path":
             path, fields = files.find(parse_cell(column, text, at), at)
-        elif column not in ("labels", "caption"):
+        elif is_labelled and column not in ("labels", "caption"):
             values[column] = known[column].get(text) or known[column].setdefault(text, parse_cell(column, text, at))
     domain, label, group = values.get("domain", NO_DOMAIN), values.get("label", ""), values.get("group", "")
     image = ListedImage(domain, label, path, values.get("client"), values.get("split"), at, group=group)

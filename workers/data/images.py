@@ -16,6 +16,7 @@ from quorate.schemas.collected_errors import ErrorCollector
 from quorate.schemas.errors import DataError
 from quorate.schemas.names import alike, difference, normalise_name, reading
 from quorate.schemas.objective import Objective
+from quorate.workers.data._opened_once import remembered
 from quorate.workers.data.path_list import PathList
 from quorate.workers.pixels import image_files
 
@@ -170,10 +171,7 @@ def check_files(
     for image in listed:
         with errors.collecting():
             try:
-                if on_unreadable == "fail":
-                    image_files.check_header(image.path)
-                else:
-                    image_files.decode(image.path, image_files.read(image.path))
+                (_check_header if on_unreadable == "fail" else _check_pixels)(image.path)
                 readable.append(image)
             except DataError as e:
                 if on_unreadable == "fail":
@@ -184,6 +182,16 @@ def check_files(
         example = f": {why_unreadable(skipped[0])}" if skipped else ""
         raise DataError(f"{source}: none of {len(listed)} files can be read as an image{example}")
     return readable, skipped
+
+
+@remembered
+def _check_header(path: Path) -> None:
+    image_files.check_header(path)
+
+
+@remembered
+def _check_pixels(path: Path) -> None:
+    image_files.decode(path, image_files.read(path))
 
 
 def why_unreadable(path: Path) -> str:

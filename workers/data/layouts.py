@@ -1,6 +1,7 @@
 """Lists the images, tables and split lists that path patterns describe."""
 
 import os
+from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
@@ -33,7 +34,7 @@ class Listing:
 def list_layout(root: Path, layout: Sequence[str], exclude: Sequence[str]) -> Listing:
     """The images under a root that match a pattern of the layout. Raises DataError."""
     tree = list_files(root, exclude)
-    matched = match_layout(tree, layout)
+    matched = _with_one_spelling(match_layout(tree, layout), "owner")
     outside = [path for path in tree.images if path not in matched]
     return Listing(
         images=[with_fields(ListedImage(NO_DOMAIN, "", root / path), fields) for path, fields in matched.items()],
@@ -51,8 +52,19 @@ def match_layout(tree: FileTree, layout: Sequence[str]) -> dict[str, Fields]:
     if not matched:
         example = tree.images[len(tree.images) // 2]
         message = f"no image under {tree.root} matches the layout {' or '.join(layout)}"
-        raise DataError(message, hint=f"one of them is {example}")
+        is_twice = any(text.count("{class}") > 1 for text in layout)
+        twice = "; {class} twice means the same name twice, and {class}/{subclass} joins two names" * is_twice
+        raise DataError(message, hint=f"one of them is {example}{twice}")
     return matched
+
+
+def _with_one_spelling(matched: dict[str, Fields], name: str) -> dict[str, Fields]:
+    """The matches with the commonest spelling of a field: the folders `cat/Lab` and `dog/lab` have one owner."""
+    counts = Counter(fields[name] for fields in matched.values() if name in fields)
+    commonest = {text.lower(): text for text, _ in reversed(counts.most_common())}
+    if len(commonest) == len(counts):
+        return matched
+    return {path: {**fields, name: commonest[fields[name].lower()]} for path, fields in matched.items()}
 
 
 def refuse_without_images(tree: FileTree) -> None:
@@ -66,7 +78,7 @@ def refuse_without_images(tree: FileTree) -> None:
 
 def check_layout(layout: Sequence[str]) -> None:
     """Raises ValueError unless all patterns say the same things about an image."""
-    if len({frozenset(PathPattern(text).fields) for text in layout}) > 1:
+    if len({frozenset(PathPattern(text).fields) - {"subclass"} for text in layout}) > 1:
         raise ValueError("all patterns of a layout need the same fields")
 
 

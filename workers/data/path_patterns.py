@@ -17,7 +17,7 @@ from quorate.schemas.validation_errors import shorten
 from quorate.workers.data.images import NO_DOMAIN, ListedImage
 from quorate.workers.data.part_names import PART_NAME, part_named
 
-FIELDS = {"class": "[^/]+", "owner": "[^/]+", "domain": "[^/]+", "group": "[^/]+", "split": PART_NAME}
+FIELDS = dict.fromkeys(("class", "subclass", "owner", "domain", "group"), "[^/]+") | {"split": PART_NAME}
 WILDCARDS = {"**/": "(?:[^/]+/)*", "**": ".+", "*": "[^/]*", "{number}": r"(?<!\d)\d+"}
 
 MOST_PER_NAME = 6
@@ -118,12 +118,19 @@ def with_fields(image: ListedImage, fields: Fields) -> ListedImage:
     """
     names = {field: _valid_name(text, image) for field, text in fields.items()}
     return image._replace(
-        label=image.label or names.get("class", ""),
+        label=image.label or _class_name(names),
         domain=names.get("domain", names.get("owner", NO_DOMAIN)) if image.domain == NO_DOMAIN else image.domain,
         client=image.client or names.get("owner"),
         part=image.part or (part_named(names["split"]) if "split" in names else None),
         group=image.group or names.get("group", ""),
     )
+
+
+def _class_name(fields: Fields) -> str:
+    """The class, which may span two names: `apple scab` for `apple/scab`, but also for `apple/apple scab`."""
+    name, below = fields.get("class", ""), fields.get("subclass", "")
+    repeats = re.match(rf"{re.escape(name)}(?![^\W_])", below, re.IGNORECASE)
+    return below if repeats else f"{name} {below}".strip()
 
 
 def _valid_name(text: str, image: ListedImage) -> str:

@@ -7,6 +7,7 @@ from pydantic import AfterValidator, Field, model_validator
 
 from quorate.infra.formats.text_encoding import text_encoding
 from quorate.schemas.base import Frozen, Label, Plugin
+from quorate.workers.data._group_rules import Rules
 from quorate.workers.data.image_tables import TARGETS, Column, index_images, read_table
 from quorate.workers.data.images import Images, OnUnreadable
 from quorate.workers.data.layouts import check_layout, with_split
@@ -32,7 +33,8 @@ class Csv(Plugin):
         cp1252; null is UTF-8. separator: between the labels in a cell of `labels`; null is a vertical bar, a semicolon,
         a comma or a line break. label_columns: columns with 0 or 1 for one class each, in the place of `labels`.
         one_hot: each image has exactly one of these classes. complete_split: add the parts that the column `split`
-        lacks, as for folders.
+        lacks, as for folders. groups: as in `folder`; without `root`, the paths of its tables start at the
+        folder of `file`.
         """
 
         file: Path
@@ -48,6 +50,7 @@ class Csv(Plugin):
         label_columns: tuple[Label, ...] = ()
         one_hot: bool = False
         complete_split: bool = False
+        groups: Rules = Field(default=(), exclude_if=lambda rules: not rules)
 
         @model_validator(mode="after")
         def _one_target(self) -> Self:
@@ -61,7 +64,7 @@ class Csv(Plugin):
         def _check_patterns(self) -> Self:
             if (self.layout or self.exclude) and self.root is None:
                 raise ValueError("layout and exclude need `root`, the folder with the images")
-            if any("class" in PathPattern(text).fields for text in self.layout):
+            if any({"class", "subclass"} & set(PathPattern(text).fields) for text in self.layout):
                 raise ValueError("the table gives the classes: write * in the place of {class}")
             check_layout(self.layout)
             return self
@@ -82,5 +85,6 @@ class Csv(Plugin):
             one_hot=p.one_hot,
             header=p.header,
             index=index_images(p.root, p.layout, p.exclude) if p.root else None,
+            groups=p.groups,
         )
         return with_split(images, {part: part for part in images.parts}) if p.complete_split else images

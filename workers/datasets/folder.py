@@ -3,9 +3,10 @@
 from pathlib import Path
 from typing import Self
 
-from pydantic import model_validator
+from pydantic import Field, model_validator
 
 from quorate.schemas.base import Frozen, Label, Plugin
+from quorate.workers.data._group_rules import Rules
 from quorate.workers.data.image_folders import Expected, read_folders
 from quorate.workers.data.images import Images, OnUnreadable
 from quorate.workers.data.layouts import check_layout
@@ -28,6 +29,8 @@ class Folder(Plugin):
         expect: what must be there: `{classes: 7, images: {photo: 1670}}`.
         on_unreadable: `fail` stops at a file that is not an image; `skip` leaves it out and counts it. To skip, every
         file is decoded once more when a worker begins with a run.
+        groups: what ties images together, so that they stay in one part of the split: patterns for their names, such
+        as `"{group}_frame*"`, or columns of tables under `root`: `{table: slides.csv, image: file, column: slide}`.
         """
 
         root: Path
@@ -38,6 +41,7 @@ class Folder(Plugin):
         classes: dict[Label, Label] = {}
         expect: Expected | None = None
         on_unreadable: OnUnreadable = "fail"
+        groups: Rules = Field(default=(), exclude_if=lambda rules: not rules)
 
         @model_validator(mode="after")
         def _check_patterns(self) -> Self:
@@ -64,4 +68,5 @@ class Folder(Plugin):
             layout=p.layout,
             exclude=p.exclude,
             split_lists=p.split_lists,
+            groups=p.groups,
         )

@@ -70,15 +70,16 @@ class HuggingFace:
             only = loaded if not isinstance(loaded, dict) else next(iter(loaded.values()))
             others = sorted(set(only.info.splits or ()) - {self.params.split}) if self.params.split else []
             notes = (f"not read: split {', '.join(others)} (data.params.split: null keeps all splits)",)
-            return replace(self._build(self._listed(library, only, kept)), notes=notes if others else ())
+            images = self._build(self._listed(library, only, kept))
+            return replace(images, notes=(*images.notes, *notes)) if others else images
         parts = {name: self._part(name, loaded) for name in loaded}
         listed = [i._replace(part=parts[name]) for name in loaded for i in self._listed(library, loaded[name], kept)]
         if self.texts:  # the rows of an image are joined, so it can be in one part only
             validated = {image.path for image in listed if image.part == "val"}
             listed = [image for image in listed if image.part != "train" or image.path not in validated]
-        tested = {image.path for image in listed if image.part == "test"}
+        tested = {image.path for image in listed if image.part == "test" and (image.label or self.texts)}
         images = self._build(image for image in listed if image.part == "test" or image.path not in tested)
-        return complete_split(images, parts)
+        return complete_split(images, {name: part for name, part in parts.items() if part in images.parts})
 
     def column_types(self, cache: Path) -> dict[str, str]:
         """The name of each column's type, such as Image or ClassLabel. Raises DataError, ConfigError."""
@@ -90,8 +91,13 @@ class HuggingFace:
         if self.texts:
             objective: Objective = "multi_label" if self.params.labels else "captions"
             return build_with_texts(list(listed), objective, Path(self.where), self.params.on_unreadable)
-        ordered = sorted(listed, key=lambda image: image[:3])
-        return build_images(*check_files(ordered, Path(self.where), self.params.on_unreadable))
+        listed = list(listed)
+        ordered = sorted((image for image in listed if image.label), key=lambda image: image[:3])
+        if listed and not ordered:
+            raise DataError(f"{self.where}: no row has a label")
+        images = build_images(*check_files(ordered, Path(self.where), self.params.on_unreadable))
+        unlabelled = len(listed) - len(ordered)
+        return replace(images, notes=(f"left out (no label): {unlabelled:,}",)) if unlabelled else images
 
     def _part(self, split: str, known: Iterable[str]) -> Part:
         """What a split is for. Raises DataError."""
@@ -138,6 +144,9 @@ class HuggingFace:
         columns = {"label": self.label, "domain": p.domain, "client": p.client, "group": p.group}
         for number, row in enumerate(dataset, start=1):
             at = f"{self.where}: row {number}: "
+            if self.label and not _text(dataset.features[self.label], row[self.label]):
+                yield ListedImage(NO_DOMAIN, "", Path(), at=at)
+                continue
             values = {
                 kind: parse_cell(kind, _text(dataset.features[column], row[column]), at)
                 for kind, column in columns.items()

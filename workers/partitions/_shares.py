@@ -9,10 +9,11 @@ from quorate.schemas.errors import DataError
 from quorate.workers.data.images import Images, Indices
 
 
-def check_enough(images: Images, clients: int) -> None:
-    """Check that every client can have an image. Raises DataError."""
-    if len(images) < clients:
-        raise DataError(f"{len(images)} images are too few for {clients} clients")
+def check_enough(images: Images, clients: int, at_least: int = 1) -> None:
+    """Check that every client can have so many images. Raises DataError."""
+    if len(images) < clients * at_least:
+        each = f" with at_least {at_least}" if at_least > 1 else ""
+        raise DataError(f"{len(images)} images are too few for {clients} clients{each}")
 
 
 def draw_shares(count: int, alpha: float, generator: np.random.Generator) -> npt.NDArray[np.float64]:
@@ -23,11 +24,11 @@ def draw_shares(count: int, alpha: float, generator: np.random.Generator) -> npt
 
 
 def deal_classes(
-    classes: Iterable[Indices], clients: int, alpha: float, generator: np.random.Generator
+    classes: Iterable[Indices], clients: int, alpha: float, generator: np.random.Generator, at_least: int = 1
 ) -> dict[str, Indices]:
     """Give the images of each class to the clients in shares from Dirichlet(alpha).
 
-    A client without images gets one from the client with the most.
+    A client with fewer than `at_least` images gets more from the client with the most.
     """
     shares: list[list[int]] = [[] for _ in range(clients)]
     for mine in classes:
@@ -35,7 +36,7 @@ def deal_classes(
         for share, part in zip(shares, np.split(mine, np.round(cuts).astype(int)), strict=True):
             share.extend(int(i) for i in part)
     for share in shares:
-        if not share:
+        for _ in range(at_least - len(share)):
             share.append(max(shares, key=len).pop())
     return by_client([np.array(share, dtype=np.int64) for share in shares])
 

@@ -1,7 +1,7 @@
 """Clients whose class mixes differ."""
 
 import numpy as np
-from pydantic import PositiveFloat, PositiveInt
+from pydantic import Field, PositiveFloat, PositiveInt
 
 from quorate.schemas.base import Frozen
 from quorate.workers.data.images import Images, Indices
@@ -15,20 +15,24 @@ class Dirichlet:
     """
 
     class Params(Frozen):
-        """clients: how many. alpha: concentration of the shares."""
+        """clients: how many. alpha: concentration of the shares.
+
+        at_least: the fewest images, or groups if there are any, that a client gets. With 10, each can be tested.
+        """
 
         clients: PositiveInt
         alpha: PositiveFloat = 0.5
+        at_least: PositiveInt = Field(default=1, exclude_if=lambda count: count == 1)
 
     def __init__(self, params: Params) -> None:
-        self.clients, self.alpha = params.clients, params.alpha
+        self.clients, self.alpha, self.at_least = params.clients, params.alpha, params.at_least
 
     def split(self, images: Images, generator: np.random.Generator) -> dict[str, Indices]:
-        """Draw shares per class. A client without images gets one from the client with the most.
+        """Draw shares per class. A client with too few images gets more from the client with the most.
 
-        Raises DataError if there are fewer images than clients.
+        Raises DataError if there are too few images for all clients.
         """
-        check_enough(images, self.clients)
+        check_enough(images, self.clients, self.at_least)
         labels = np.unique(images.labels)
         classes = (generator.permutation(np.flatnonzero(images.labels == label)) for label in labels)
-        return deal_classes(classes, self.clients, self.alpha, generator)
+        return deal_classes(classes, self.clients, self.alpha, generator, self.at_least)

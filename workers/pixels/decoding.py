@@ -30,6 +30,7 @@ import numpy as np
 from PIL import Image, ImageFile, UnidentifiedImageError
 
 from quorate.workers.pixels import bit_depth, dicom, other_formats
+from quorate.workers.pixels._dicom_kinds import Tags
 from quorate.workers.pixels.bit_depth import BITS, LARGEST_SAMPLE, OTHER_BYTE_ORDER, PHOTOMETRIC, PLANES  # noqa: F401
 
 FORMATS = ("PNG", "JPEG", "WEBP", "BMP", "GIF", "TIFF", "AVIF", "HEIF", "PPM")
@@ -188,6 +189,12 @@ def patient_id(file: BinaryIO) -> str:
     """DICOM's PatientID; empty if there is none, or if this is another format. Raises ValueError with the reason."""
     with _quiet():
         return dicom.patient_id(file, _limit_dicom, MAX_FILE_SIZE) if dicom.is_dicom(_start(file)) else ""
+
+
+def _dicom_tags(file: BinaryIO) -> Tags | None:
+    """Some tags of a DICOM file; None for another format. Raises ValueError with the reason."""
+    with _quiet():
+        return dicom._tags(file, _limit_dicom, MAX_FILE_SIZE) if dicom.is_dicom(_start(file)) else None
 
 
 def shown_size(image: ImageFile.ImageFile) -> tuple[int, int]:

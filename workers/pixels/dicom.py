@@ -16,6 +16,7 @@ from typing import Any, BinaryIO
 from PIL import ImageFile
 
 from quorate.workers.pixels import dicom_compression, dicom_display
+from quorate.workers.pixels._dicom_kinds import Tags
 
 PREAMBLE = 132
 """Bytes before the first element, including `DICM`."""
@@ -54,8 +55,13 @@ def is_dicom(start: bytes) -> bool:
 
 def patient_id(file: BinaryIO, limit: Limit, max_bytes: int) -> str:
     """The PatientID of a DICOM file; empty if it has none. Raises DicomError."""
+    return _tags(file, limit, max_bytes).patient
+
+
+def _tags(file: BinaryIO, limit: Limit, max_bytes: int) -> Tags:
+    """Raises DicomError."""
     with _without_tags():
-        return str(_Reader(file, limit, max_bytes).dataset.get("PatientID") or "").strip()
+        return Tags.of(_Reader(file, limit, max_bytes).dataset)
 
 
 class DicomImage(ImageFile.ImageFile):

@@ -15,6 +15,7 @@ from PIL import Image
 from quorate.infra.files import open_regular
 from quorate.schemas.errors import DataError
 from quorate.workers.pixels import decoding
+from quorate.workers.pixels._dicom_kinds import Tags
 
 
 @dataclass(frozen=True)
@@ -55,6 +56,12 @@ def patient_id(path: Path) -> str:
     """DICOM's PatientID, from the header; empty if there is none, or if this is another format. Raises DataError."""
     with _open(path) as file, _naming(path):
         return decoding.patient_id(file)
+
+
+def _dicom_tags(path: Path) -> Tags | None:
+    """Some tags from the header of a DICOM file; None for another format. Raises DataError."""
+    with _open(path) as file, _naming(path):
+        return decoding._dicom_tags(file)
 
 
 def verify(path: Path) -> None:

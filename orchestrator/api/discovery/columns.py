@@ -3,18 +3,24 @@
 import re
 import shlex
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from difflib import get_close_matches
 from functools import cached_property
 from typing import Any
 
+from quorate.orchestrator.api.discovery._options import Option, Question
 from quorate.orchestrator.api.discovery.sheets import Sheet
 from quorate.schemas.errors import DataError
+from quorate.workers.data.image_tables import _NO_LABEL
 from quorate.workers.data.image_texts import FLAGS
 from quorate.workers.data.part_names import part_named
 from quorate.workers.data.table_columns import TARGETS, flag_columns, is_group_name, plain
 from quorate.workers.data.train_test_split import PARTS
 
-LABEL_WORDS = ("label", "class", "diagnosis", "dx", "category", "target", "finding", "defect", "choice", "species")
+LABEL_WORDS = (
+    *("label", "class", "classification", "diagnosis", "dx", "category"),
+    *("target", "finding", "defect", "choice", "species"),
+)
 """Words in the name of a column with labels, the likeliest first."""
 
 CAPTION_NAMES = ("caption", "captions", "text")
@@ -30,13 +36,26 @@ FEWEST_GROUPS = 8
 """With fewer values, a column such as `part` names kinds, not pieces."""
 
 MOST_OPTIONS = 6
+_MANY_VALUES = 12
 
 
 class Columns:
-    """The roles of the columns of a sheet, as indices. chosen: those that the user has named. Raises DataError."""
+    """The roles of the columns of a sheet, as indices. chosen: those that the user has named. Raises DataError.
+
+    unlabelled: the number of rows without a label, which `sheet` no longer has.
+    """
 
     def __init__(self, sheet: Sheet, chosen: Mapping[str, str | None]) -> None:
-        self.sheet = sheet
+        self.sheet, self.unlabelled = sheet, 0
+        self._find_roles(chosen)
+        if "label" in self.roles and not _NO_LABEL.isdisjoint(cells := sheet.values(self.roles["label"])):
+            labelled = [row for row, cell in zip(sheet.rows, cells, strict=True) if cell not in _NO_LABEL]
+            self.sheet = replace(sheet, rows=labelled or sheet.rows)  # the other rows may lack more than a label
+            self.unlabelled = len(sheet.rows) - len(self.sheet.rows)
+            self._find_roles({**chosen, "label": sheet.header[self.roles["label"]]})
+
+    def _find_roles(self, chosen: Mapping[str, str | None]) -> None:
+        sheet = self.sheet
         self.roles = {"path": sheet.path} | {role: sheet.index_of(name) for role, name in chosen.items() if name}
         for role in (*ROLE_NAMES, "group"):
             if role not in chosen and (fitting := [i for i in self._free if self._fits(role, i)]):
@@ -65,8 +84,9 @@ class Columns:
 
     @property
     def candidates(self) -> list[int]:
-        """The unused columns that could hold classes."""
-        return [i for i in self._free if 2 <= self._distinct(i) <= max(2, len(self.sheet.rows) // 2)]
+        """The unused columns that could hold classes. Those with very many values come last."""
+        found = [i for i in self._free if 2 <= self._distinct(i) <= max(2, len(self.sheet.rows) // 2)]
+        return sorted(found, key=lambda i: (not label_rank(self.sheet.header[i]), self._distinct(i) > _MANY_VALUES))
 
     @property
     def other_labels(self) -> list[int]:
@@ -101,10 +121,18 @@ class Columns:
         """Asks which column has the images or the labels, if that is not known."""
         sheet = self.sheet
         if sheet.rival is not None:
-            hint = " or ".join(f"--column {shlex.quote(f'path={sheet.header[i]}')}" for i in (sheet.path, sheet.rival))
-            return DataError(f"{sheet.file}: which column names the images?", hint=hint)
-        hint = " or ".join(map(self.option, self.candidates[:MOST_OPTIONS])) or "it needs two different labels"
-        return None if self.labels else DataError(f"{sheet.file}: which column has the classes?", hint=hint)
+            answers = [(Option(columns={"path": sheet.header[i]}), "") for i in (sheet.path, sheet.rival)]
+            return Question(f"{sheet.file}: which column names the images?", answers)
+        if self.labels:
+            return None
+        message = f"{sheet.file}: which column has the classes?"
+        answers = [
+            (Option(columns={"labels" if self._has_several_labels(i) else "label": sheet.header[i]}), sheet.examples(i))
+            for i in self.candidates
+        ]
+        if not answers:
+            return DataError(message, hint="it needs two different labels")
+        return Question(message, answers[:MOST_OPTIONS], is_open=True)
 
     @property
     def _free(self) -> list[int]:
@@ -117,7 +145,7 @@ class Columns:
         return columns if len(columns) > 1 else {}
 
     def _distinct(self, column: int) -> int:
-        return len(set(self.sheet.values(column)))
+        return len(set(self.sheet.values(column)) - {""})
 
     def _preference(self, column: int) -> tuple[bool, int]:
         """A person comes first, and then the column with fewer values, because a lot has several parts."""

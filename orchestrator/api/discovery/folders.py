@@ -10,12 +10,13 @@ from pathlib import Path, PurePosixPath
 from quorate.orchestrator.api.discovery.columns import divide_alike
 from quorate.orchestrator.api.discovery.levels import Level, layout_of, levels_of, role
 from quorate.orchestrator.api.discovery.reading import Reading
+from quorate.orchestrator.api.discovery.table_rows import parts_in
 from quorate.schemas.errors import DataError
 from quorate.workers.data.file_tree import FileTree
 from quorate.workers.data.image_folders import list_class_folders
 from quorate.workers.data.layouts import Listing, list_layout, match_layout
 from quorate.workers.data.part_names import part_named
-from quorate.workers.data.path_patterns import PathPattern, literal
+from quorate.workers.data.path_patterns import PathPattern, _class_name, literal
 
 NAME_PATTERNS = (
     "{class}_*",
@@ -59,6 +60,8 @@ def readings_of_all_depths(best: Reading, tree: FileTree) -> list[Reading]:
     if best.images >= (1 - LOST) * len(tree.images) or "{split}" in str(best.option):
         return []
     wrapper = os.path.commonpath([PurePosixPath(path).parent for path in tree.images])
+    if any("train" in map(part_named, text.split("/")) for text in best.option):
+        return []  # what lies beside the training images is no class
     texts = (f"{literal(wrapper)}/{text}".removeprefix("/") for text in ("{class}/**", "**/{class}/*"))
     found = (reading_of(tree, [text]) for text in texts if any(map(PathPattern(text).match, tree.images)))
     return [reading for reading in found if reading.images > best.images and not any(map(part_named, reading.classes))]
@@ -66,15 +69,17 @@ def readings_of_all_depths(best: Reading, tree: FileTree) -> list[Reading]:
 
 def reading_of(tree: FileTree, layout: Sequence[str], score: float = 0.0) -> Reading:
     """What a layout finds. Raises DataError if that is nothing."""
-    matches = match_layout(tree, layout).values()
+    matched = match_layout(tree, layout)
+    matches = matched.values()
     return Reading(
         name="folder",
         params={"root": tree.root, "layout": list(layout)},
         option=tuple(word for text in layout for word in ("--layout", text)),
         images=len(matches),
-        classes=Counter(fields.get("class", "") for fields in matches),
+        classes=Counter(map(_class_name, matches)),
         owners=tuple(sorted({fields["owner"] for fields in matches if "owner" in fields})),
         score=score,
+        dropped=[path for path in tree.images if path not in matched and not _is_unlabelled_test(path)],
     )
 
 
@@ -90,6 +95,11 @@ def without_usual_layout(reading: Reading) -> Reading:
         return reading
     is_same = _labels(usual) == _labels(list_layout(root, layout, exclude))
     return replace(reading, params=params) if is_same else reading
+
+
+def _is_unlabelled_test(path: str) -> bool:
+    """Competitions publish their test images without classes."""
+    return "test" in parts_in(path.rpartition("/")[0])
 
 
 def _labels(listing: Listing) -> dict[Path, str]:

@@ -60,9 +60,13 @@ def _folders_in(file: Path, encoding: str | None) -> list[Path]:
 
 def _without_images(file: Path, tree: FileTree, choices: Choices) -> DataError:
     """The error for a table whose images were not found. Raises DataError if they are at a URL."""
-    for number, cells in open_table(file, len, choices.encoding).rows():
+    rows = list(open_table(file, len, choices.encoding).rows())
+    for number, cells in rows:
         for cell in cells:
             if "://" in cell and not choices.root:
                 refuse_url(cell, f"{file}: row {number}: ")
+    if len(rows) < 2:
+        what = "has only one row" if rows else "is empty"
+        return DataError(f"{file} {what}", hint="write a header such as path,label and below it a row for each image")
     hint = "name their folder with --root, or the column with --column path=NAME"
     return DataError(f"{file}: no column names images under {tree.root}", hint=hint)

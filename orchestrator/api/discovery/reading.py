@@ -21,7 +21,9 @@ class Reading:
 
     option: the words after `quorate init` that choose it. images: how many it reads. classes: images by class.
     score: how likely it is meant, among readings of the same images; 0 is plausible. notes: sentences for the user.
-    question: what the user must decide before it can be used.
+    question: what the user must decide before it can be used. dropped: the images that it leaves out, although
+    they may have a class. tables: those beside the images. label_column: the column with the classes, if there is
+    one. other_columns: those that could take its place.
     """
 
     name: str
@@ -33,6 +35,10 @@ class Reading:
     score: float = 0.0
     notes: tuple[str, ...] = ()
     question: DataError | None = None
+    dropped: Sequence[str] = ()
+    tables: Sequence[Path] = ()
+    label_column: str = ""
+    other_columns: Sequence[str] = ()
 
     def changed(self, params: Mapping[str, Any], *notes: str) -> Self:
         """The reading with more parameters and notes."""
@@ -48,6 +54,7 @@ class Choices:
     columns: Mapping[str, str | None] = field(default_factory=dict)
     root: Path | None = None
     encoding: str | None = None
+    classes: Mapping[str, str] = field(default_factory=dict)
 
     @classmethod
     def checked(

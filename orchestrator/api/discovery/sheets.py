@@ -48,7 +48,7 @@ class Sheet:
 
     def examples(self, column: int) -> str:
         """Some values of a column."""
-        values = sorted(set(self.values(column)))
+        values = sorted(set(self.values(column)) - {""})
         more = ", ..." if len(values) > EXAMPLES else ""
         return ", ".join(shorten(value, 12) for value in values[:EXAMPLES]) + more
 

@@ -2,31 +2,47 @@
 
 import os
 import shlex
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 
 from quorate.orchestrator.api.data_warnings import data_warnings
+from quorate.orchestrator.api.discovery._decision import FEW_NAMES, Decision
 from quorate.orchestrator.api.discovery.reading import Reading
+from quorate.orchestrator.api.leak_checks import _groups
 from quorate.orchestrator.formatting import MOST_NAMES, counted, listed, plain
 from quorate.workers.class_texts import name_warnings
 from quorate.workers.data.images import Images, why_unreadable
 from quorate.workers.data.owners import Owners
 
 __all__ = ["FEW_NAMES", "MOST_NAMES", "listed", "summary"]
-FEW_NAMES = 4
-"""Names in the description of another reading."""
 
 
 def summary(readings: Sequence[Reading], images: Images, owners: Owners, note: str) -> tuple[str, ...]:
     """The lines for the first reading, whose images and owners these are, and for the others. note: on the owners."""
     best, *others = readings
+    return _lines(best, images, owners, note, map(_other, others))
+
+
+def _summary_of(decision: Decision) -> tuple[str, ...]:
+    """The lines for the reading that was chosen, and for the others that work."""
+    trial = decision.trial
+    drops = [f"warning: {doubt.text}" for doubt in trial.doubts if doubt.kind == "drops"]
+    others = [
+        f"another reading ({offer.gives()}): {offer.option}{'' if offer.option.table else ' --force'}"
+        for offer in decision.others
+    ]
+    return _lines(trial.reading, trial.images, trial.owners, trial.note, [*drops, *others])
+
+
+def _lines(best: Reading, images: Images, owners: Owners, note: str, last: Iterable[str]) -> tuple[str, ...]:
+    warnings = (*data_warnings(images, owners), *_groups(list(owners.clients.values())), *name_warnings(images.classes))
     lines = [
         *_found(best, images, owners, note),
         *best.notes,
         *images.notes,
         *_unreadable(images),
-        *(f"warning: {text}" for text in (*data_warnings(images, owners), *name_warnings(images.classes))),
-        *map(_other, others),
+        *(f"warning: {text}" for text in warnings),
+        *last,
     ]
     return tuple(plain(line.replace(f"{os.getcwd()}{os.sep}", "")) for line in lines)
 

@@ -2,13 +2,13 @@
 
 import os
 import re
-import shlex
 from collections import Counter
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 from posixpath import dirname
 
+from quorate.orchestrator.api.discovery._options import Option, Question
 from quorate.orchestrator.api.discovery.columns import Columns
 from quorate.schemas.errors import DataError
 from quorate.workers.data.image_index import ImageIndex
@@ -34,8 +34,8 @@ class Row:
     def question(self, table: Path) -> DataError:
         """Asks which folder the table means."""
         layouts = (f"{literal(dirname(path))}/*".removeprefix("/") for path in (self.path, self.rival))
-        hint = " or ".join(f"--layout {shlex.quote(layout)}" for layout in layouts)
-        return DataError(f"{table}: a row may mean {self.path} or {self.rival}", hint=hint)
+        answers = [(Option(layout=(layout,)), "") for layout in layouts]
+        return Question(f"{table}: a row may mean {self.path} or {self.rival}", answers)
 
 
 def rows_of(columns: Columns, fields: Fields, index: ImageIndex) -> Iterator[Row]:

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from quorate.orchestrator.api.discovery.columns import Columns, divide_alike
+from quorate.orchestrator.api.discovery.columns import MOST_OPTIONS, Columns, divide_alike, label_rank
 from quorate.orchestrator.api.discovery.levels import Level, layout_of, levels_of, role
 from quorate.orchestrator.api.discovery.reading import Choices, Reading
 from quorate.orchestrator.api.discovery.sheets import read_sheet
@@ -58,24 +58,23 @@ class TableSearch:
         paths = [row.path for row in rows]
         levels = levels_of(self.tree.root, paths) if len({path.count("/") for path in paths}) == 1 else []
         params = {"file": file, **self._where(rows, levels, known), **first.params(by_number=differ)}
+        others = [*first.other_labels, *(i for i in first.candidates if not label_rank(first.sheet.header[i]))]
         return Reading(
             name="csv",
             params=params | ({"encoding": self.choices.encoding} if self.choices.encoding else {}),
             option=(str(file),),
-            images=len(set(paths)),
+            images=len(set(paths)) + sum(columns.unlabelled for columns, _ in tables),
             classes=Counter(row.label for row in rows) if "label" in first.roles or "one_hot" in params else Counter(),
             owners=tuple(sorted(set(first.sheet.values(first.roles["client"])))) if "client" in first.roles else (),
             score=_score(first, rows, levels, has_fields=bool(fields)),
-            notes=tuple(f"other labels: {first.option(column)}" for column in first.other_labels),
             question=next((row.question(file) for row in rows if row.rival), None) or first.question(),
+            label_column=first.sheet.header[first.roles["label"]] if "label" in first.roles else "",
+            other_columns=[first.sheet.header[i] for i in others[:MOST_OPTIONS]],
         )
 
     def _open_all(self) -> dict[str, Columns]:
-        stems = {Path(path).stem for path in self.tree.images}  # `7.txt` beside `7.jpg` is no table
-        paths = [path for path in self.tree.others if TABLE_NAME.fullmatch(path) and Path(path).stem not in stems]
-        paths = sorted((p for p in paths if not NOT_LABELS.search(Path(p).name)), key=lambda path: path.count("/"))
         found = {}
-        for path in paths[:MOST_TABLES]:
+        for path in _tables_among(self.tree):
             try:
                 columns = self.open(self.tree.root / path)
             except DataError as e:
@@ -109,6 +108,14 @@ class TableSearch:
         if PathPattern(layout).fields or (levels and not is_exact and not all(row.is_unique for row in rows)):
             return {"root": self.tree.root, "layout": [layout]}
         return {} if is_exact else {"root": self.tree.root}
+
+
+def _tables_among(tree: FileTree) -> list[str]:
+    """The files that may be tables about the images, the highest first."""
+    stems = {Path(path).stem for path in tree.images}  # `7.txt` beside `7.jpg` is no table
+    paths = [path for path in tree.others if TABLE_NAME.fullmatch(path) and Path(path).stem not in stems]
+    paths = [path for path in paths if not NOT_LABELS.search(Path(path).name)]
+    return sorted(paths, key=lambda path: path.count("/"))[:MOST_TABLES]
 
 
 def _patterns(table: str, folders: set[str]) -> Iterator[str]:

@@ -1,0 +1,216 @@
+"""The check of a reading: `quorate init` prefers another one or asks, and leaves out what is not to be learned."""
+
+import shlex
+import shutil
+from pathlib import Path
+
+import pytest
+from click.testing import CliRunner
+from PIL import Image
+from pydicom import uid
+
+import quorate
+from quorate.orchestrator.api.discovery._doubts import _is_misspelt
+from quorate.orchestrator.api.discovery._options import Question
+from quorate.orchestrator.cli.init import init
+from quorate.schemas.errors import DataError
+from tests.support.layouts import Found, found, photos, table, texts
+from tests.support.scans import scans
+
+TOY = "tests.support.toys:ToyBackbone"
+PETS = ("cat", "dog")
+
+
+@pytest.fixture(autouse=True)
+def _here(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("QUORATE_CACHE", str(tmp_path / "cache"))
+
+
+def _answers(says: str) -> list[Found]:
+    """What each choice of the question gives."""
+    with pytest.raises(Question, match=says) as asked:
+        quorate.init("data")
+    return [_with(str(option)) for option, _ in asked.value.answers]
+
+
+def _with(option: str) -> Found:
+    words = shlex.split(option)
+    return found(*words[2:]) if words[0] == "quorate" else found("data", *words)
+
+
+def test_folds_are_no_owners() -> None:
+    photos("data/cross_validation/split{p}/{c}/{p}{i}.jpg", i=range(2))
+    result = found("data")
+    assert (result.images.classes, result.images.clients, len(result.images)) == (PETS, (), 24)
+    assert "look like the folds of a cross-validation" in result.said and "simulated" in result.said
+
+
+def test_of_two_owners_with_the_same_files_one_is_read() -> None:
+    photos("data/by_hospital/{s}/{c}/{s}{i}.png")
+    shutil.copytree("data/by_hospital", "data/randomly")
+    result = found("data")
+    assert len(result.images) == 20 and "hold the same files" in result.said and "warning" not in result.said
+
+
+@pytest.mark.parametrize("versions", [("orig", "rotated"), ("before", "later")])
+def test_versions_of_the_same_pictures_are_no_classes(versions: tuple[str, str]) -> None:
+    for path in photos(f"data/{{c}}/{versions[0]}/{{c}}_{{i}}.png", i=range(10)):
+        (turned := path.parent.with_name(versions[1])).mkdir(exist_ok=True)
+        Image.open(path).rotate(90).save(turned / path.name)
+    result = found("data")
+    assert (result.images.classes, result.images.clients, len(set(result.images.groups))) == (PETS, (), 20)
+
+
+@pytest.mark.parametrize("series", [("SE000001", "SE000002"), ("axial", "coronal")])
+def test_series_are_neither_classes_nor_owners(series: tuple[str, str]) -> None:
+    scans("data/{c}/patient{c}{p}/{k}/IM{i}.dcm", k=series, i=range(2), p=range(4), SeriesInstanceUID="{c}{p}{k}")
+    result = found("data")
+    assert (result.images.classes, result.images.clients, len(set(result.images.groups))) == (PETS, (), 8)
+
+
+@pytest.mark.slow
+def test_owners_that_give_the_class_away_are_a_question_and_a_warning_of_check() -> None:
+    photos("data/north/cat/{i}.png", i=range(10))
+    photos("data/{o}/dog/{i}.png", i=range(10))
+    assert "warning: the owner gives the class away" in _answers("the owner gives the class away")[-1].said
+    assert "the owner gives the class away" in str(quorate.check("e.yaml", model=TOY).warnings)
+
+
+def test_a_picture_among_the_tools_of_a_download_is_no_owner_and_no_class() -> None:
+    photos("data/scans/{c}/{i}.png", (8, 8), i=range(50))
+    photos("data/tools/icons/logo.png")
+    result = found("data")
+    assert (result.images.classes, len(result.images)) == (PETS, 100) and "warning" not in result.said
+
+
+def test_measurements_are_refused_unless_the_user_insists() -> None:
+    photos("data/{p}{i}.png")
+    table("data/labels.csv", "path,target", "{p}{i}.png,{p}{i}.5")
+    with pytest.raises(DataError, match=r"30 classes look like measurements.*add --column label=target\)$"):
+        found("data")
+    assert "warning: no image is left for the test" in found("data", "--column", "label=target").said
+
+
+@pytest.mark.parametrize("column", ["Classification", "verdict"])
+def test_a_column_of_rare_diagnoses_gives_way(column: str) -> None:
+    photos("data/{c}{p}{i}.png", i=range(2))
+    table("data/clinical.csv", f"file,Diagnosis,{column}", "{c}{p}{i}.png,{c} type {p},{c}", i=range(2))
+    result = found("data") if column == "Classification" else _answers("12 classes have fewer than 5 images")[0]
+    assert result.images.classes == PETS
+
+
+def test_a_class_that_may_be_spelled_twice_is_a_question() -> None:
+    photos("data/berlin/{c}/{i}.png", i=range(6))
+    photos("data/paris/{c}/{i}.png", c=["cats", "dog"])
+    answers = _answers("'cat' and 'cats' may be one class")
+    assert (answers[0].images.classes, answers[-1].images.classes) == (PETS, ("cat", "cats", "dog"))
+
+
+@pytest.mark.parametrize(
+    ("one", "other", "is_same"),
+    [
+        ("malignant", "malignent", True),
+        ("benign mass", "bengin mass", True),
+        ("typical", "atypical", False),
+        ("type a", "type b", False),
+        ("grade1", "grade2", False),
+        ("normal", "abnormal", False),
+    ],
+)
+def test_only_slips_and_plurals_are_other_spellings(one: str, other: str, is_same: bool) -> None:
+    assert _is_misspelt(one, other, True) == is_same and not _is_misspelt(one, other, False)
+
+
+def test_a_terminal_is_asked(monkeypatch: pytest.MonkeyPatch) -> None:
+    photos("data/{p}{i}.png", p=[1, 2])
+    table("data/labels.csv", "file,kind,room", "1{i}.png,cat,rcat", "2{i}.png,dog,rdog")
+    monkeypatch.setattr("quorate.orchestrator.cli.init._is_terminal", lambda: True)
+    done = CliRunner().invoke(init, ["data"], input="7\n2\n", catch_exceptions=False)
+    assert "2. --column label=room\n   rcat, rdog\n" in done.stderr
+    assert "classes: rcat, rdog" in Path("data.yaml").read_text()
+
+
+def test_an_offered_layout_works_although_owners_differ_in_case() -> None:
+    photos("data/cat/{o}/{i}.jpg", o=["Field", "Lab"])
+    photos("data/{c}/{o}/{i}.jpg", c=["dog", "fox"], o=["field", "lab"])
+    (offer,) = (line for line in found("data").said.splitlines() if line.startswith("another reading"))
+    assert list(_with(offer.partition("): ")[2]).owners.clients) == ["field", "lab"]
+
+
+def test_only_choices_that_work_are_offered() -> None:
+    photos("data/png_dir/{p}{i}.png")
+    texts("data/tiff_dir/{p}{i}.tif")
+    rows = ("{a}{i}.tif,{a}{i}.png,yes", "{b}{i}.tif,{b}{i}.png,no")
+    table("data/overview.csv", "tiff_name,png_name,contrast,scanner", *rows, a=[1, 2, 3], b=[4, 5, 6])
+    (answer,) = _answers("single class, 'png_dir', besides 30 files.*overview.csv")
+    assert (answer.images.classes, len(answer.images)) == (("no", "yes"), 30)
+
+
+def test_a_refusal_names_the_tables_that_it_saw() -> None:
+    photos("data/{i}.png")
+    table("data/patients.csv", "name,label", "smith,cat")
+    with pytest.raises(DataError, match=r"name no classes; tables that were seen but not used: patients\.csv"):
+        found("data")
+
+
+@pytest.mark.parametrize(("text", "says"), [("", "is empty"), ("path,label\n", "has only one row")])
+def test_an_empty_table_is_called_so(text: str, says: str) -> None:
+    texts("labels.csv", text)
+    with pytest.raises(DataError, match=rf"labels\.csv {says} \(write a header"):
+        found("labels.csv")
+
+
+def test_an_old_encoding_is_no_question_if_no_name_depends_on_it() -> None:
+    photos("data/{c}{i}.png")
+    table("data/labels.csv", "id,label,note", "{c}{i},{c},38°")
+    Path("data/labels.csv").write_bytes(Path("data/labels.csv").read_text().encode("cp1252"))
+    assert found("data").images.classes == PETS
+
+
+@pytest.mark.parametrize("layout", ["{class}/{subclass}/*", "{class}/{class}/*"])
+def test_a_class_may_span_two_levels(layout: str) -> None:
+    photos("data/{c}/{i}.png", c=["apple/healthy", "apple/apple scab", "tomato/healthy"])
+    assert found("data", "--layout", layout).images.classes == ("apple healthy", "apple scab", "tomato healthy")
+
+
+@pytest.mark.parametrize("folder", ["unlabeled", "train/Unlabelled"])
+def test_a_folder_without_labels_is_counted_and_left_out(folder: str) -> None:
+    photos("data/train/{c}/{i}.png" if "/" in folder else "data/{c}/{i}.png")
+    photos(f"data/{folder}/{{p}}{{i}}.png")
+    result = found("data")
+    assert result.images.classes == PETS and "left out (no label): 30" in result.said and "warning" not in result.said
+
+
+def test_unlabeled_may_be_one_of_two_classes() -> None:
+    photos("data/{c}/{i}.png", c=["labeled", "unlabeled"])
+    assert "warning: the class 'unlabeled' may hold images without a label" in found("data").said
+
+
+def test_rows_without_a_label_are_counted_and_left_out() -> None:
+    photos("data/{c}{i}.png", c=[*PETS, "new"])
+    table("data/labels.csv", "id,label,site", "{c}{i},{c},north", "new{i},,")
+    result = found("data")
+    assert (result.images.classes, len(result.images), list(result.owners.clients)) == (PETS, 10, ["north"])
+    assert "left out (no label): 5" in result.said and "not in the table" not in result.said
+
+
+def test_dicom_files_that_are_no_scans_are_counted_and_left_out() -> None:
+    scans("data/{c}/{p}/slice{i}.dcm", i=range(2))
+    scans("data/{c}/{p}/scout.dcm", ImageType="ORIGINAL\\PRIMARY\\LOCALIZER")
+    scans("data/{c}/{p}/dose.dcm", SOPClassUID=uid.SecondaryCaptureImageStorage)
+    scans("data/{c}/{p}/mask.dcm", SOPClassUID=uid.SegmentationStorage)
+    scans("data/overview/{p}/scout.dcm", c=["overview"], ImageType="ORIGINAL\\PRIMARY\\LOCALIZER")
+    result = found("data", "--layout", "{class}/**")
+    assert result.images.class_counts().tolist() == [12, 12, 6]
+    assert all(f"left out (DICOM {kind}): 12" in result.said for kind in ("localizers", "screenshots", "segmentations"))
+
+
+@pytest.mark.slow
+def test_simulated_owners_can_be_tested_with_any_seed_and_check_names_those_that_cannot() -> None:
+    photos("data/{c}/{p}{i}.png", p=range(4))
+    found("data")
+    for seed in range(3):
+        assert "no test image" not in str(quorate.check("e.yaml", model=TOY, seed=seed).warnings)
+    partition = {"params": {"alpha": 0.001, "at_least": 1}}
+    assert "no test image" in str(quorate.check("e.yaml", model=TOY, data={"partition": partition}).warnings)

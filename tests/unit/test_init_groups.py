@@ -1,0 +1,160 @@
+"""The search for groups: `quorate init` keeps together what names, folders, tables and DICOM tie together."""
+
+from pathlib import Path
+
+import numpy as np
+import pytest
+from PIL import Image
+
+import quorate
+from quorate.schemas.errors import DataError, PluginError
+from quorate.schemas.experiment import Data
+from quorate.workers.data._group_rules import NamePattern
+from quorate.workers.data.owners import read_images
+from tests.support.layouts import Found, found, photos, table
+from tests.support.scans import scans
+
+TOY = "tests.support.toys:ToyBackbone"
+PETS = ("cat", "dog")
+
+
+@pytest.fixture(autouse=True)
+def _here(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("QUORATE_CACHE", str(tmp_path / "cache"))
+
+
+def _scenes(template: str, count: int = 12, *, are_alike: bool = True) -> dict[Path, int]:
+    """Three pictures of each scene, of which one is mirrored. g, k: its number, of all and in its class."""
+    random, scenes = np.random.default_rng(0), {}
+    for g in range(count):
+        scene = random.integers(0, 200, (6, 6, 3))
+        for i in range(3):
+            pixels = (scene if are_alike else random.integers(0, 200, (6, 6, 3))) + random.integers(0, 50, (6, 6, 3))
+            fields = {"c": PETS[g % 2], "g": g, "k": g // 2, "i": i, "n": 3 * g + i, "x": ("", "_flip", "_rot_90")[i]}
+            path = Path("data", template.format(**fields, h=random.bytes(8).hex(), a="abc"[i])).absolute()
+            path.parent.mkdir(parents=True, exist_ok=True)
+            Image.fromarray((pixels[:, ::-1] if i == 1 else pixels).astype("u1")).resize((24, 24)).save(path)
+            scenes[path] = g
+    return scenes
+
+
+def _assert_grouped(result: Found, scenes: dict[Path, int]) -> None:
+    pairs = {(scenes[path], group) for path, group in zip(result.images.paths, result.images.groups, strict=True)}
+    assert len(pairs) == len(set(scenes.values())) == len(set(result.images.groups))
+    assert {scenes[path] for path in result.files("test")}.isdisjoint(scenes[path] for path in result.files("train"))
+    assert f"in {len(pairs)} groups" in result.said and "groups: by " in result.said and "warning" not in result.said
+
+
+@pytest.mark.parametrize(
+    "template",
+    [
+        "{c}/{c}-clip{g}.mp4_frame{i}.png",
+        "{c}/{g}_jpg.rf.{h}.png",
+        "{c}/{g}{x}.png",
+        "{c}/{k}_{i}.png",
+        "{c}/X-{g:03}{a}.png",
+        "{c}/SOB_B-14-{g}AB-40-{n}.png",
+        "{c}/{h}_{g}.png",
+    ],
+)
+def test_a_part_of_the_names_ties_pictures_that_are_alike(template: str) -> None:
+    scenes = _scenes(template)
+    _assert_grouped(found("data"), scenes)
+
+
+@pytest.mark.parametrize("template", ["{c}/{g}_{i}.png", "{c}/{i}_{k}.png"])
+def test_a_repeated_part_of_the_names_is_no_group_if_the_pictures_differ(template: str) -> None:
+    _scenes(template, 24, are_alike=False)
+    result = found("data")
+    assert not result.images.groups and "warning" not in result.said
+
+
+def test_names_that_say_patient_need_no_other_evidence() -> None:
+    scenes = _scenes("{c}/patient{g}_{i}.png", are_alike=False)
+    _assert_grouped(found("data"), scenes)
+
+
+def test_a_level_of_folders_that_the_layout_ignores_is_a_candidate() -> None:
+    scenes = _scenes("{c}/x{g}/{n}.png")
+    _assert_grouped(found("data", "--layout", "{class}/**"), scenes)
+
+
+@pytest.mark.parametrize("source", ["data", "data/patches"])
+@pytest.mark.parametrize(("header", "cells"), [("file", "A7_{n}.png"), ("set,uid", "A7,{n}")])
+def test_any_column_of_a_table_beside_the_images_is_a_candidate(source: str, header: str, cells: str) -> None:
+    scenes = _scenes("patches/{c}/A7_{n}.png")
+    rows = [f"{cells.format(n=n)},{n % 9},w{n // 3}" for n in range(36)]
+    table("data/about.csv", f"{header},shelf,origin", *rows)
+    result = found(source, "--layout", "**/{class}/*")
+    _assert_grouped(result, scenes)
+    assert result.params["groups"][0]["column"] == "origin"
+
+
+def test_ids_that_are_all_different_raise_no_warning() -> None:
+    photos("data/{c}{i}.png")
+    table("data/labels.csv", "CaseID,image,label", "{c}{i},{c}{i}.png,{c}")
+    assert "warning" not in found("data").said
+
+
+def test_videos_that_are_too_few_to_split_are_warned_of() -> None:
+    for path, g in _scenes("{c}/v{g}_{i}.png", 6).items():
+        Image.open(path).rotate(180).save(path.with_name(f"v{g}_1{path.stem[-1]}.png"))
+    result = found("data")
+    assert not result.images.groups and "would be too few to split" in result.said
+
+
+@pytest.mark.slow
+def test_check_searches_too_and_its_cure_works() -> None:
+    _scenes("{c}/v{g}_frame{i}.png")
+    experiment = {"data": {"params": {"root": "data"}}, "model": TOY, "method": "fedavg"}
+    assert 'set `groups: ["{group}_frame*"]`' in " ".join(quorate.check(experiment).warnings)
+    assert "groups" not in str(quorate.check(experiment, data={"params": {"groups": "{group}_frame*"}}).warnings)
+
+
+@pytest.mark.parametrize(
+    ("pattern", "path", "key"),
+    [
+        ("{group}_*", "a/007_rot_90.png", "7"),
+        ("{group}_*", "a/7.png", "7"),
+        ("{group}/*/{group}-*-{group}.*", "/x/Cat/orig/p-left-2.png", "cat/p 2"),
+        ("{group}/*", "/x/p1/2.png", "p 1"),
+    ],
+)
+def test_a_pattern_takes_as_little_as_it_can(pattern: str, path: str, key: str) -> None:
+    assert NamePattern(pattern).key(path) == key
+
+
+@pytest.mark.parametrize(
+    ("rule", "says"),
+    [
+        ("*_1", "needs {group}"),
+        ("{group}{class}", "which is none of"),
+        ("{group}" + "*_" * 9, "over 6 wildcards"),
+        ({"table": "t.csv", "image": "file", "column": "slid"}, "has no column 'slid'"),
+        ({"table": "t.csv", "image": "slide", "column": "file"}, "gives no image a group"),
+        ({"table": "none.csv", "image": "file", "column": "slide"}, "cannot read"),
+    ],
+)
+def test_a_wrong_rule_is_refused(rule: object, says: str) -> None:
+    photos("data/{c}/{c}.png")
+    table("data/t.csv", "file,slide", "{c},s")
+    with pytest.raises((DataError, PluginError), match=says):
+        read_images(Data(name="folder", params={"root": "data", "groups": rule}), Path("cache"))
+
+
+@pytest.mark.parametrize("patient", ["", "anonymous", "{p}-{i}"])
+def test_studies_stand_in_for_patient_ids_that_say_nothing(patient: str) -> None:
+    scans("data/{c}/{c}{p}{i}.dcm", i=range(2), PatientID=patient and "{c}" * ("{" in patient) + patient)
+    result = found("data")
+    assert len(set(result.images.groups)) == 12 and "12 DICOM studies stay together" in result.said
+
+
+def test_one_id_of_two_issuers_means_two_patients() -> None:
+    scans("data/{c}/{c}{p}{i}.dcm", i=range(2), PatientID="{p}", IssuerOfPatientID="{c}")
+    assert len(set(found("data").images.groups)) == 12
+
+
+def test_dicom_files_without_any_id_are_warned_of() -> None:
+    scans("data/{c}/{c}{i}.dcm", PatientID="", StudyInstanceUID="")
+    assert "warning: DICOM files without a patient id or a study: 10" in found("data").said

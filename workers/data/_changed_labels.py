@@ -1,0 +1,20 @@
+"""Notices labels that were corrected after a run began. The run keeps the old ones, which its model has learned."""
+
+from collections import defaultdict
+
+from quorate.workers.data.image_contents import with_contents
+from quorate.workers.data.images import Images
+
+
+def changed_labels(before: Images, now: Images) -> int:
+    """How many images of a run have other labels or captions now. An image is known by its content."""
+    old, new = _labels(before), _labels(now)
+    return sum(labels != new[content] for content, labels in old.items() if content in new)
+
+
+def _labels(images: Images) -> dict[str, set[str]]:
+    found = defaultdict(set)
+    texts = images.texts or [(images.classes[label],) for label in images.labels.tolist()]
+    for content, own in zip(with_contents(images).contents, texts, strict=True):
+        found[content].update(own)
+    return found

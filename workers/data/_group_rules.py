@@ -1,0 +1,166 @@
+"""The parameter `groups` of a data set: rules that say which images show one patient, part or video.
+
+A rule is a pattern for the end of a path, or a column of a table. `quorate init` searches for them.
+"""
+
+import os
+import re
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from functools import lru_cache
+from pathlib import Path
+from typing import Annotated, Any
+
+from pydantic import AfterValidator, BeforeValidator, Field
+
+from quorate.infra.formats.tables import open_table
+from quorate.schemas.base import Frozen
+from quorate.schemas.errors import DataError
+from quorate.schemas.names import reading
+from quorate.schemas.validation_errors import shorten, suggestion
+from quorate.workers.data.disjoint_sets import DisjointSets
+from quorate.workers.data.images import Images
+from quorate.workers.data.layouts import matching_files
+from quorate.workers.data.path_patterns import MOST_PER_NAME
+from quorate.workers.data.table_columns import column_indices, plain
+from quorate.workers.pixels.decoding import SUFFIXES
+
+TOKENS = {"{group}": "(.+?)", "*": ".*", "{number}": r"(?<!\d)\d+", "{letter}": r"(?<=\d)[a-z]"}
+TOKEN = re.compile(r"(\*|\{[^{}/]*\})")
+WORD = re.compile(r"\d+|[^\W\d_]+")
+
+NO_VALUE = frozenset({"", "nan", "na", "n a", "nd", "null", "none", "unknown"})
+"""The words of cells that name no group."""
+
+
+class NamePattern:
+    """A pattern for the last names of a path, such as `{group}_frame*` or `{group}/*/*`. Raises ValueError.
+
+    Each `{group}` takes as little text as it can, and together they name the group. A name that does not match counts
+    as a whole, without its extension. So `{group}_*` puts `7.jpg` and `7_flipped.jpg` into one group.
+    """
+
+    def __init__(self, text: str) -> None:
+        self.text = text
+        if "{group}" not in text:
+            raise ValueError(f"the pattern {shorten(text)!r} needs {{group}}")
+        self._names = [self._compile(name) for name in text.split("/")]
+
+    def key(self, path: str) -> str:
+        """The group of a path with forward slashes."""
+        *folders, file = path.rsplit("/", len(self._names))
+        *above, last = self._names
+        pairs = zip(reversed(above), reversed(folders), strict=False)
+        found = [_taken(pattern, name, name) for pattern, name in pairs if pattern.groups][::-1]
+        return "/".join([*found, _taken(last, file, stem(file))] if last.groups else found)
+
+    def _compile(self, name: str) -> re.Pattern[str]:
+        fields = TOKEN.findall(name)
+        if unknown := [field for field in fields if field not in TOKENS]:
+            known = ", ".join(TOKENS)
+            raise ValueError(f"the pattern {shorten(self.text)!r} has {shorten(unknown[0])}, which is none of {known}")
+        if len(fields) > MOST_PER_NAME:
+            raise ValueError(f"the pattern {shorten(self.text)!r} has over {MOST_PER_NAME} wildcards in a name")
+        pattern = "".join(TOKENS.get(token) or re.escape(token) for token in TOKEN.split(name))
+        return re.compile(pattern, re.IGNORECASE | re.DOTALL)
+
+
+def as_tuple(value: Any) -> Any:
+    """A single value where a list of them may stand."""
+    return (value,) if isinstance(value, str | dict) else value
+
+
+class TableRule(Frozen):
+    """table: its path from the root. image: the columns that together name a file. column: that of the groups."""
+
+    table: str
+    image: Annotated[tuple[str, ...], BeforeValidator(as_tuple)] = Field(min_length=1)
+    column: str
+    encoding: str | None = None
+
+
+Rule = Annotated[str, AfterValidator(lambda text: NamePattern(text).text)] | TableRule
+Rules = Annotated[tuple[Rule, ...], BeforeValidator(as_tuple)]
+
+
+class RowIndex:
+    """Finds the row of an image by the end of its path. names: what each row calls its image."""
+
+    def __init__(self, names: Sequence[str]) -> None:
+        self._rows: dict[str, list[int]] = {}
+        for row, name in enumerate(names):
+            for tail in _tails(name.replace("\\", "/")):
+                self._rows.setdefault(tail, []).append(row)
+
+    def rows(self, path: str) -> list[int]:
+        """The rows that share the longest end with a path."""
+        return next((self._rows[tail] for tail in _tails(path) if tail in self._rows), [])
+
+
+def with_groups(images: Images, rules: Sequence[str | TableRule], root: Path) -> Images:
+    """The images with the groups that they have, joined with those of the rules. Raises DataError."""
+    paths = [path.as_posix() for path in images.paths] if rules else []
+    for rule in rules:
+        keys = list(map(NamePattern(rule).key, paths)) if isinstance(rule, str) else _table_keys(rule, root, paths)
+        images = replace(images, groups=joined(images.groups, keys))
+    return images
+
+
+def joined(groups: Sequence[str], keys: Sequence[str]) -> tuple[str, ...]:
+    """The groups after images with the same key were joined too. An empty text means no group."""
+    if not groups:
+        return tuple(keys)
+    pairs = [(group, key and f"~{key}") for group, key in zip(groups, keys, strict=True)]
+    sets = DisjointSets(pair for pair in pairs if all(pair))
+    return tuple(sets.root(group or key) for group, key in pairs)
+
+
+def cell_of(rows: Sequence[int], cells: Sequence[str]) -> str:
+    """The group on which some rows agree; empty if they name none or several."""
+    values = {words(cells[row].removesuffix(".0")) for row in rows}
+    return values.pop() if len(values) == 1 and values.isdisjoint(NO_VALUE) else ""
+
+
+@lru_cache(maxsize=2**16)
+def words(text: str) -> str:
+    """A text without case, separators and leading zeros: `Slide_007` becomes `slide 7`."""
+    return " ".join(word.lstrip("0") or "0" for word in WORD.findall(reading(text)))
+
+
+def stem(name: str) -> str:
+    """A name without the extension of an image."""
+    start, extension = os.path.splitext(name)
+    return start if extension.lower() in SUFFIXES else name
+
+
+def _taken(pattern: re.Pattern[str], name: str, otherwise: str) -> str:
+    found = pattern.fullmatch(name)
+    return words(" ".join(found.groups()) if found else otherwise)
+
+
+def _tails(path: str) -> Iterator[str]:
+    """The ends of a path, the longest first."""
+    *folders, name = path.rsplit("/", 4)[-4:]
+    names = [*map(words, folders), words(stem(name))]
+    return ("/".join(names[i:]) for i in range(len(names)))
+
+
+def _table_keys(rule: TableRule, root: Path, paths: Sequence[str]) -> list[str]:
+    rows = [row for file in matching_files(root / rule.table) for row in _cells(file, rule)]
+    index, cells = RowIndex([" ".join(row[:-1]) for row in rows]), [row[-1] for row in rows]
+    keys = [cell_of(index.rows(path), cells) for path in paths]
+    if not any(keys):
+        message = f"groups: {root / rule.table} gives no image a group"
+        raise DataError(message, hint=f"the cells of {' and '.join(rule.image)} must spell the name of a file")
+    return keys
+
+
+def _cells(file: Path, rule: TableRule) -> Iterator[list[str]]:
+    """The cells of each row that name its image, and then its group. Raises DataError."""
+    names = [plain(name) for name in (*rule.image, rule.column)]
+    table = open_table(file, lambda cells: len(column_indices(cells).keys() & names), rule.encoding, len(set(names)))
+    rows = (cells for _, cells in table.rows(table.top))
+    indices = column_indices(header := next(rows, []))
+    if missing := [name for name in names if name not in indices]:
+        raise DataError(f"groups: {file} has no column {missing[0]!r}", hint=suggestion(missing[0], header))
+    return ([row[indices[name]] if indices[name] < len(row) else "" for name in names] for row in rows)
