@@ -8,7 +8,7 @@ from typing import Literal
 from pydantic import Field, NonNegativeInt
 
 from quorate.schemas._doubt import Reliability
-from quorate.schemas._doubts import Doubts
+from quorate.schemas._trust import Trust
 from quorate.schemas.base import Frozen, Name, Sha256
 from quorate.schemas.benefit import Benefit, Change
 from quorate.schemas.class_scores import Cell, ClassScores, Scores
@@ -84,7 +84,7 @@ class Report(Frozen):
     benefit: Benefit | None = Field(None, exclude_if=operator.not_, description="against each owner alone")
     not_compared: str = Field("", exclude_if=operator.not_, description="why there is no `benefit`")
     change: Change | None = Field(None, exclude_if=operator.not_, description="with `start_from`: against version 0")
-    doubts: Doubts | None = Field(None, exclude_if=operator.not_, description="near copies, contradicting labels")
+    trust: Trust | None = Field(None, exclude_if=operator.not_, description="near copies, contradicting labels")
     scores: Scores = Field(Scores(), description="of the last version, on the test images of all training clients")
     classes: tuple[ClassScores, ...] = Field((), description="as `scores`, for each class; empty if they are unknown")
     confusion: tuple[Cell, ...] = Field(

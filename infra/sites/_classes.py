@@ -46,7 +46,7 @@ def announced(settings: Settings, sites: Iterable[str]) -> dict[str, tuple[str, 
 
 def _read(state: Any, site: str) -> tuple[str, ...]:
     try:
-        _, fields = next(iter(state.xrevrange(inbox(site, CLASSES), count=1)), ("", {}))
-        return NAMES.validate_json(fields.get("names", "")[:LONGEST])
+        entries = state.xrevrange(inbox(site, CLASSES), count=1)
+        return NAMES.validate_json(entries[0][1].get("names", "")[:LONGEST]) if entries else ()
     except (ValidationError, UnicodeError, redis.ResponseError):
         return ()

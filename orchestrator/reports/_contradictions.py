@@ -11,8 +11,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from math import log, sqrt
 
-from quorate.schemas._doubts import Contradiction
 from quorate.schemas._paired import Paired, quantile
+from quorate.schemas._trust import Contradiction
 from quorate.schemas.class_scores import Predictions, _units
 from quorate.schemas.evaluations import Evaluations
 

@@ -7,9 +7,9 @@ them, write a function that returns a `Section`, and name it in `sections`.
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
-from quorate.orchestrator.reports import _doubt, _doubts, _sentences, _tables
+from quorate.orchestrator.reports import _doubt, _sentences, _tables, _trust
 from quorate.orchestrator.reports._tables import Rows
-from quorate.schemas._doubts import Doubts
+from quorate.schemas._trust import Trust
 from quorate.schemas.report import Report
 
 
@@ -43,7 +43,7 @@ TERMINAL = Room()
 
 def sections(report: Report, room: Room = TERMINAL) -> list[Section]:
     """The sections that have something to say, in the order in which they are shown."""
-    made = (make(report, room) for make in (_trust, _failures, _joining, _earlier, _reliability))
+    made = (make(report, room) for make in (_distrust, _failures, _joining, _earlier, _reliability))
     return [section for section in made if section.sentences or section.table or section.details]
 
 
@@ -54,10 +54,10 @@ def warnings(report: Report, most: int) -> Iterator[str]:
         yield f"report.json has all {len(report.warnings)} warnings"
 
 
-def _trust(report: Report, room: Room) -> Section:
-    doubts = report.doubts or Doubts()
-    note = _doubts.NEAR_COPIES if doubts.near_copies and doubts.near_copies.is_inflated else ""
-    return Section("doubts", "Reasons to doubt the scores", list(_doubts.sentences(doubts)), note=note)
+def _distrust(report: Report, room: Room) -> Section:
+    trust = report.trust or Trust()
+    note = _trust.NEAR_COPIES if trust.near_copies and trust.near_copies.is_inflated else ""
+    return Section("trust", "Reasons to distrust the scores", list(_trust.sentences(trust)), note=note)
 
 
 def _failures(report: Report, room: Room) -> Section:

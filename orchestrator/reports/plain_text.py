@@ -13,7 +13,7 @@ from quorate.infra import settings
 from quorate.orchestrator.formatting import ago, counted, listed, percent, plain, print_lines, share, size, table
 from quorate.orchestrator.reports import _sections, _tables
 from quorate.orchestrator.reports.verdict import verdicts
-from quorate.schemas._doubts import examples_file
+from quorate.schemas._trust import examples_file
 from quorate.schemas.class_scores import Scores, ranking_scores, weakest_first
 from quorate.schemas.messages import ALL
 from quorate.schemas.objective import ACCURACY
@@ -107,7 +107,7 @@ def print_report(report: Report, console: Console) -> None:
 
 def _print_examples(report: Report, console: Console) -> None:
     """Say where the table of near copies is. A long path is not wrapped, so that it can be copied."""
-    if report.doubts and report.doubts.near_copies and report.doubts.near_copies.is_inflated:
+    if report.trust and report.trust.near_copies and report.trust.near_copies.is_inflated:
         file = examples_file(settings.read().cache, report.run)
         where = f"in {file}" if file.is_file() else "at the owners; each worker's log names the file"
         print_lines(console, f"near copies are listed {where}")

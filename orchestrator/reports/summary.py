@@ -4,7 +4,7 @@ from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable
 from typing import Any
 
-from quorate.orchestrator.reports._doubts import doubts_at
+from quorate.orchestrator.reports._trust import trust_at
 from quorate.schemas import events as kinds
 from quorate.schemas._questions import Answers
 from quorate.schemas._reliability import ReportedDoubt
@@ -79,7 +79,7 @@ def scores_at(evaluations: Evaluations, version: int) -> dict[str, Any]:
         "benefit": answers.benefit(),
         "not_compared": answers.why_not_compared(),
         "change": answers.change(),
-        "doubts": doubts_at(evaluations, version),
+        "trust": trust_at(evaluations, version),
         "scores": evaluations.scores(version),
         "classes": evaluations.class_scores(version),
         "confusion": evaluations.confusion(version),

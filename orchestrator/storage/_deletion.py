@@ -17,6 +17,7 @@ from quorate.infra.runtime import Runtime
 from quorate.orchestrator.storage import keys, run_folder
 from quorate.orchestrator.storage.journal import FILE as JOURNAL
 from quorate.orchestrator.storage.lease import Lease, LeasedBlobs
+from quorate.schemas._trust import examples_file
 from quorate.schemas.errors import ConfigError, LeaseLost, StoreError
 from quorate.workers.governance import _run_files
 from quorate.workers.governance.kept_results import KeptResults
@@ -62,6 +63,7 @@ def site_files(private: Path, run: str, *, keep_result: bool) -> Iterator[Files]
     yield Files("this site's private state", private / run, _run_files.private_state(private, run))
     if not keep_result:
         yield Files.at("which image was in which part", _run_files.split_record(private, run))
+        yield Files.at("the list of near copies", examples_file(private, run))
         place = KeptResults(private).folder / run
         yield Files("this site's models and scores", place, _run_files.kept_models(private, run))
 

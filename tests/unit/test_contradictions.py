@@ -3,7 +3,7 @@
 import numpy as np
 import pytest
 
-from quorate.orchestrator.reports._doubts import doubts_at, sentences
+from quorate.orchestrator.reports._trust import sentences, trust_at
 from quorate.schemas.evaluations import Evaluations
 from tests.support.card_data import SPLIT, event
 
@@ -25,8 +25,8 @@ def said(joint, zero_shot=None, facts=None, **more):
         own = {"zero_shot_predictions": counts(zero_shot[owner])} if zero_shot else {}
         own |= (facts or {}).get(owner, {})
         events.append(event("evaluated", owner, 1, predictions=counts(matrix, **more), **own))
-    doubts = doubts_at(Evaluations(events), 1)
-    return list(sentences(doubts)) if doubts else []
+    trust = trust_at(Evaluations(events), 1)
+    return list(sentences(trust)) if trust else []
 
 
 @pytest.mark.parametrize(("at_odd", "at_others"), [(CROSSED, RIGHT), (RIGHT, CROSSED)])

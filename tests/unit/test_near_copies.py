@@ -3,7 +3,7 @@
 import pytest
 import torch
 
-from quorate.schemas._doubts import NEAR_COPY_METRICS, CopyCounts, NearCopies
+from quorate.schemas._trust import NEAR_COPY_METRICS, CopyCounts, NearCopies
 from quorate.schemas.messages import ClientResult
 from quorate.schemas.policy import Policy
 from quorate.workers.data._near_copies import Labelled, evenly, feature_points, near_copies, pixel_points

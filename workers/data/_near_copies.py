@@ -64,7 +64,7 @@ def feature_points(features: torch.Tensor) -> torch.Tensor:
     variances, axes = torch.linalg.eigh((sample - centre).T @ (sample - centre))
     variances, axes = variances.flip(0)[:AXES].clamp(min=1e-9), axes.flip(1)[:, :AXES]
     projection = (axes / (variances + variances[:DAMPED_AXES][-1]).sqrt()).float()
-    parts = [(functional.normalize(rows, dim=1) - centre.float()) @ projection for rows in features.split(4096)]
+    parts = [(functional.normalize(rows, dim=1) - centre.float()) @ projection for rows in torch.split(features, 4096)]
     return functional.normalize(torch.cat(parts), dim=1)
 
 
@@ -96,7 +96,7 @@ def near_copies(points: torch.Tensor, images: Labelled, queries: torch.Tensor) -
     while step * NEIGHBOURS <= len(points):
         others = shuffled[::step]
         thinned = points[others]
-        for part in torch.arange(len(queries)).split(QUERIES_AT_ONCE):
+        for part in torch.split(torch.arange(len(queries)), QUERIES_AT_ONCE):
             chosen = queries[part]
             distances = torch.cdist(points[chosen], thinned).masked_fill_(chosen[:, None] == others, torch.inf)
             nearest = others[distances.topk(NEIGHBOURS - 1, largest=False).indices]

@@ -22,7 +22,7 @@ import structlog
 import torch
 
 from quorate.infra.files import write_whole
-from quorate.schemas._doubts import ACCURACY_OF_OTHERS, FOUND, SEARCHED, USUAL_SHARE, CopyCounts, examples_file
+from quorate.schemas._trust import ACCURACY_OF_OTHERS, FOUND, SEARCHED, USUAL_SHARE, CopyCounts, examples_file
 from quorate.schemas.errors import DataError
 from quorate.schemas.messages import ClientResult, Task
 from quorate.workers.data._near_copies import NEIGHBOURS, Labelled, evenly, feature_points, near_copies, pixel_points

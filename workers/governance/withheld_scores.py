@@ -6,7 +6,7 @@ Nothing is rounded, and no single cell is left out: the other figures would then
 from collections.abc import Iterator
 from typing import Any
 
-from quorate.schemas._doubts import FOUND, NEAR_COPY_METRICS, SEARCHED
+from quorate.schemas._trust import FOUND, NEAR_COPY_METRICS, SEARCHED
 from quorate.schemas.class_scores import Predictions, _by_number, _units
 from quorate.schemas.messages import ClientResult
 from quorate.schemas.policy import Policy

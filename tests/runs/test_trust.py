@@ -10,6 +10,7 @@ from PIL import Image
 import quorate
 from quorate.orchestrator.export import model_card
 from quorate.orchestrator.storage import run_folder
+from quorate.orchestrator.storage._deletion import site_files
 from quorate.orchestrator.storage.journal import read_journal
 from quorate.workers.execution import _copy_search
 from tests.support.site_federation import TOY, Federation, command
@@ -66,8 +67,8 @@ def test_variants_without_names_raise_an_alarm_with_true_examples(kind, original
     card = model_card.write(model_card.CardData(facts, result.details, read_journal(result.folder), None, 0))
     report = command("report", "r").output
     assert result.verdicts[0].startswith(ALARM) and ALARM in card and ALARM in report and "near_copies/r.csv" in report
-    _, *pairs = csv.reader(Path("cache/near_copies/r.csv").read_text().splitlines())
-    assert len(pairs) == result.details.doubts.near_copies.found
+    _, *pairs = csv.reader(Path("cache/.near_copies/r.csv").read_text().splitlines())
+    assert len(pairs) == result.details.trust.near_copies.found
     assert np.mean([origins[test] == origins[copy] for test, copy in pairs]) > 0.9
 
 
@@ -75,16 +76,19 @@ def test_independent_pictures_raise_none_and_a_run_that_may_stop_early_searches_
     draw("images", "independent", 96)
     search, calls = _copy_search.feature_points, []
     monkeypatch.setattr(_copy_search, "feature_points", lambda x: calls.append(len(x)) or search(x))
-    copies = run(evaluate={"alone": False, "every": 1, "patience": 5}).details.doubts.near_copies
+    copies = run(evaluate={"alone": False, "every": 1, "patience": 5}).details.trust.near_copies
     assert copies.searched > 15 and not copies.is_inflated and calls == [96]
 
 
 def test_a_site_sends_counts_and_keeps_the_names(tmp_path):
     origins = draw(tmp_path / "north" / "images", "frames", 12)
     federation = Federation(tmp_path)
-    copies = federation.run().report.doubts.near_copies
+    copies = federation.run().report.trust.near_copies
     assert copies.is_inflated and "north" in copies.owners
-    assert (tmp_path / "north/private/near_copies/r.csv").is_file()
+    assert (tmp_path / "north/private/.near_copies/r.csv").is_file()
+    assert any(
+        part.files for part in site_files(tmp_path / "north/private", "r", keep_result=False) if "near" in part.what
+    )
     sent = b"".join(federation.received["north"])
     assert not any(Path(file).stem.encode() in sent for file in origins)
 

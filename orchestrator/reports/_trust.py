@@ -1,12 +1,12 @@
-"""Collects the doubts about the scores of a run, and puts them into words."""
+"""Collects the reasons to distrust the scores of a run, and puts them into words."""
 
 from collections.abc import Iterator
 
 from quorate.orchestrator.formatting import listed, percent
 from quorate.orchestrator.reports._contradictions import contradictions
 from quorate.orchestrator.reports._sentences import MOST_NAMED
-from quorate.schemas import _doubts
-from quorate.schemas._doubts import Contradiction, CopyCounts, Doubts, NearCopies
+from quorate.schemas import _trust
+from quorate.schemas._trust import Contradiction, CopyCounts, NearCopies, Trust
 from quorate.schemas.evaluations import Evaluations
 
 MOST_CONTRADICTIONS = 3
@@ -18,21 +18,21 @@ NEAR_COPIES = (
 )
 
 
-def doubts_at(evaluations: Evaluations, version: int) -> Doubts | None:
-    """The doubts about a version; None if nothing was found and nobody has searched for near copies."""
-    doubts = Doubts(near_copies=_near_copies(evaluations, version), contradictions=contradictions(evaluations, version))
-    return doubts if doubts.near_copies or doubts.contradictions else None
+def trust_at(evaluations: Evaluations, version: int) -> Trust | None:
+    """The findings at a version; None if nothing was found and nobody has searched for near copies."""
+    trust = Trust(near_copies=_near_copies(evaluations, version), contradictions=contradictions(evaluations, version))
+    return trust if trust.near_copies or trust.contradictions else None
 
 
-def sentences(doubts: Doubts) -> Iterator[str]:
+def sentences(trust: Trust) -> Iterator[str]:
     """What is wrong, and what to do about it."""
-    if doubts.near_copies and doubts.near_copies.is_inflated:
-        yield from _of_near_copies(doubts.near_copies)
-    for contradiction in doubts.contradictions[:MOST_CONTRADICTIONS]:
+    if trust.near_copies and trust.near_copies.is_inflated:
+        yield from _of_near_copies(trust.near_copies)
+    for contradiction in trust.contradictions[:MOST_CONTRADICTIONS]:
         yield from _of_contradiction(contradiction)
-    if (more := len(doubts.contradictions) - MOST_CONTRADICTIONS) > 0:
+    if (more := len(trust.contradictions) - MOST_CONTRADICTIONS) > 0:
         yield f"report.json has {more:,} more of these contradictions"
-    if doubts.contradictions:
+    if trust.contradictions:
         yield "compare a few images of these classes between the owners; quorate review finds single wrong labels"
 
 
@@ -41,8 +41,8 @@ def _near_copies(evaluations: Evaluations, version: int) -> NearCopies | None:
     owners: dict[str, CopyCounts] = {}
     for at in sorted(evaluations.facts, key=lambda at: (at == version, at)):
         for owner, facts in evaluations.facts[at].items():
-            searched, found = facts.get(_doubts.SEARCHED, 0), facts.get(_doubts.FOUND, 0)
-            accuracy = facts.get(_doubts.ACCURACY_OF_OTHERS) if at == version else None
+            searched, found = facts.get(_trust.SEARCHED, 0), facts.get(_trust.FOUND, 0)
+            accuracy = facts.get(_trust.ACCURACY_OF_OTHERS) if at == version else None
             if 0 <= found <= searched and 1 <= searched <= MOST_IMAGES and 0 <= (accuracy or 0) <= 1:
                 owners[owner] = CopyCounts(searched=int(searched), found=int(found), accuracy_of_others=accuracy)
     return NearCopies.of(owners) if owners else None

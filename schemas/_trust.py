@@ -57,16 +57,16 @@ class Contradiction(Frozen):
     classes: tuple[Label, ...] = Field(description="those that are exchanged; empty if that is unknown")
     fewer: tuple[Name, ...] = Field(description="the side with fewer owners, or one of two equal sides")
     more: tuple[Name, ...] = Field(description="the other side; empty if each owner contradicts most others")
-    zero_shot_agrees_with: Literal["fewer", "more"] | None = Field(None, description="null if it cannot tell")
+    zero_shot_agrees_with: Literal["fewer", "more"] | None = Field(default=None, description="null if unclear")
 
 
-class Doubts(Frozen):
-    """What speaks against taking the scores as they are."""
+class Trust(Frozen):
+    """What the checks of a run have found that speaks against its scores."""
 
-    near_copies: NearCopies | None = Field(None, exclude_if=operator.not_, description="null if nobody has searched")
-    contradictions: tuple[Contradiction, ...] = Field((), exclude_if=operator.not_)
+    near_copies: NearCopies | None = Field(default=None, exclude_if=operator.not_, description="null if not searched")
+    contradictions: tuple[Contradiction, ...] = Field(default=(), exclude_if=operator.not_)
 
 
 def examples_file(folder: Path, run: str) -> Path:
     """The table of a run's near copies. folder: a site's private folder, or else the cache."""
-    return folder / "near_copies" / f"{run}.csv"
+    return folder / ".near_copies" / f"{run}.csv"
