@@ -195,3 +195,11 @@ def test_a_failure_of_the_model_is_a_500_and_the_server_goes_on(client, monkeypa
 def test_a_feature_beyond_half_precision_is_refused_as_by_predict(client, monkeypatch):
     monkeypatch.setattr(ToyBackbone, "encode_images", lambda _, batch: batch.new_full((len(batch), 16), 1e6))
     assert "not finite in half precision" in client.post("/predict", content=PHOTO).json()["error"]
+
+
+def test_too_many_connections_get_503(run, monkeypatch):
+    monkeypatch.setattr(server, "MOST_CONNECTIONS", 4)
+    with served(opened(run)) as client:
+        with begin_upload(client, 1), begin_upload(client, 1), begin_upload(client, 1):
+            eventually(lambda: client.get("/health").status_code == 503, "the connections are counted")
+        eventually(lambda: client.get("/health").status_code == 200, "they are gone")

@@ -29,7 +29,7 @@ def answers_to_pixels(model: Classifier, images: Sequence[torch.Tensor]) -> list
     inputs = torch.stack(list(images))
     if model.module.cached:
         inputs = model._image_features.backbone.encode_images(inputs).half().float()
-    return [_answer(model, row) for row in inputs.split(1)]  # in a batch, the module would round differently
+    return [_answer(model, row) for row in torch.split(inputs, 1)]  # in a batch, the module would round differently
 
 
 def _answer(model: Classifier, row: torch.Tensor) -> Answer | Unreadable:
