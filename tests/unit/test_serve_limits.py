@@ -199,7 +199,10 @@ def test_a_feature_beyond_half_precision_is_refused_as_by_predict(client, monkey
 
 def test_too_many_connections_get_503(run, monkeypatch):
     monkeypatch.setattr(server, "MOST_CONNECTIONS", 4)
+    monkeypatch.setattr(server, "IDLE_S", HANGS_S)
     with served(opened(run)) as client:
-        with begin_upload(client, 1), begin_upload(client, 1), begin_upload(client, 1):
+        with ExitStack() as idle:
+            for _ in range(4):
+                idle.enter_context(socket.create_connection((client.base_url.host, client.base_url.port)))
             eventually(lambda: client.get("/health").status_code == 503, "the connections are counted")
         eventually(lambda: client.get("/health").status_code == 200, "they are gone")
