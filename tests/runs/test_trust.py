@@ -1,6 +1,8 @@
 """Whole runs on data that leak, that contradict themselves, or whose sites name a class differently."""
 
 import csv
+import math
+from dataclasses import replace
 from pathlib import Path
 
 import numpy as np
@@ -9,10 +11,14 @@ from PIL import Image
 
 import quorate
 from quorate.orchestrator.export import model_card
+from quorate.orchestrator.reports._trust import trust_at
+from quorate.orchestrator.reports.site_results import evaluations_up_to, journal
 from quorate.orchestrator.storage import run_folder
 from quorate.orchestrator.storage._deletion import site_files
 from quorate.orchestrator.storage.journal import read_journal
+from quorate.schemas.evaluations import Evaluations
 from quorate.workers.execution import _copy_search
+from quorate.workers.governance.kept_results import KeptResults
 from tests.support.site_federation import TOY, Federation, command
 from tests.support.toys import paint
 
@@ -91,6 +97,23 @@ def test_a_site_sends_counts_and_keeps_the_names(tmp_path):
     )
     sent = b"".join(federation.received["north"])
     assert not any(Path(file).stem.encode() in sent for file in origins)
+
+
+def test_with_privacy_per_image_the_counts_stay_in_the_result_of_the_site(tmp_path):
+    draw(tmp_path / "north" / "images", "frames", 12)
+    federation = Federation(tmp_path)
+    report = federation.run(method={"name": "clipped_logistic"}, privacy={"epsilon": 8, "unit": "image"}).report
+    assert report.trust is None and b"near_copies" not in b"".join(federation.received["north"])
+    kept = journal(evaluations_up_to(KeptResults(tmp_path / "north/private"), "r", report.version))
+    assert trust_at(Evaluations(kept), report.version).near_copies.is_inflated
+
+
+def test_a_search_that_runs_out_of_time_reports_nothing_and_the_run_finishes(monkeypatch):
+    draw("images", "frames", 6)
+    of = _copy_search.CopySearch.of
+    monkeypatch.setattr(_copy_search.CopySearch, "of", lambda *given: replace(of(*given), due=-math.inf))
+    report = run(TOY).details
+    assert report.status == "finished" and report.trust is None
 
 
 def test_the_largest_owner_is_named_and_personal_models_do_not_hide_the_joint_one():
