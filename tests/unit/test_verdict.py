@@ -70,7 +70,8 @@ def test_many_images_that_show_no_difference_are_not_called_too_few():
 
 def test_personal_models_do_not_hide_a_joint_model_that_fails_one_owner():
     found = report(ann=answering(0.1, personal=0.8), bob=answering(0.9, personal=0.9))
-    said = list(verdicts(found))
+    first, advice, *said = verdicts(found)
+    assert first == "the joint model is far worse than the owners' own at ann" and "--client" in advice
     assert said[0].startswith("joining hurt on the owners' own images (-30.0")
     assert said[1] == "joining hurt on the owners' own images at ann"
     assert "mixes of classes" in said[2] and "labels disagree" in said[2]
