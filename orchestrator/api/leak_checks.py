@@ -53,6 +53,7 @@ def _missed_groups(owners: Sequence[Owner]) -> Iterator[str]:
         labels=np.concatenate([images.labels for images in own]),
         domains=tuple(domain for images in own for domain in images.domains),
         classes=own[0].classes,
+        groups=tuple(key for images in own for key in images.copies),  # these stay together anyway
     )
     if not any(images.groups for images in own) and (found := GroupSearch(images, Path()).found):
         yield (

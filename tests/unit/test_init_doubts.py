@@ -161,6 +161,12 @@ def test_an_empty_table_is_called_so(text: str, says: str) -> None:
         found("labels.csv")
 
 
+def test_decimal_commas_are_not_taken_for_the_numbers_of_images() -> None:
+    photos("data/{p}{i}.png", p=[1, 2])
+    table("data/labels.csv", "file;label;size", "1{i}.png;cat;0,2{i}", "2{i}.png;dog;0,1{i}")
+    assert found("data").images.classes == PETS
+
+
 def test_an_old_encoding_is_no_question_if_no_name_depends_on_it() -> None:
     photos("data/{c}{i}.png")
     table("data/labels.csv", "id,label,note", "{c}{i},{c},38°")

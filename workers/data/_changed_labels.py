@@ -13,7 +13,7 @@ def changed_labels(before: Images, now: Images) -> int:
 
 
 def _labels(images: Images) -> dict[str, set[str]]:
-    found = defaultdict(set)
+    found: dict[str, set[str]] = defaultdict(set)
     texts = images.texts or [(images.classes[label],) for label in images.labels.tolist()]
     for content, own in zip(with_contents(images).contents, texts, strict=True):
         found[content].update(own)

@@ -6,6 +6,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
 from quorate.orchestrator.api.discovery._doubts import Doubt
+from quorate.orchestrator.api.discovery._groups import FEWEST
 from quorate.orchestrator.api.discovery._options import Option
 from quorate.orchestrator.api.discovery._trial import Trial
 from quorate.orchestrator.api.discovery.columns import label_rank
@@ -71,7 +72,8 @@ def _other_owners(trial: Trial, doubt: Doubt, layout: Sequence[str]) -> Iterator
     elif doubt.kind == "storage":
         yield Lead(with_owners_as("*"))
     elif trial.reading.name == "folder" and doubt.is_grave:
-        yield Lead(with_owners_as("{group}"), is_guess=True)
+        if len(set(trial.images.clients or trial.images.domains)) >= FEWEST:  # a few hospitals are no patients
+            yield Lead(with_owners_as("{group}"), is_guess=True)
     elif trial.reading.name == "folder":
         for below in ("{subclass}", "{group}", "*"):
             texts = (OWNER.sub("{class}", text.replace("{class}", below)) for text in layout)

@@ -110,7 +110,7 @@ class _Decider:
         doubts = [doubt for doubt in first.doubts if doubt.is_grave]
         leads = [] if all(doubt.renames for doubt in doubts) else leads  # only the spelling is in doubt
         offers = _different(self._explore([*self._cures(first, Option()), *leads]), first)
-        sound = [offer for offer in offers if not offer.trial.is_doubtful]
+        sound = [offer for offer in offers if _is_better(offer.trial, first)]
         insist = insisting(first.reading)
         original = self._explore([Lead(insist, is_guess=True)]) if insist else []
         if best := _preferred(first, sound):
@@ -214,6 +214,12 @@ def _in_old_encoding(error: DataError, decider: _Decider) -> Decision:
     return _preferring(
         Offer(encoding, trial), f"the table is not UTF-8; no name depends on that, so it is read as {WINDOWS}", others
     )
+
+
+def _is_better(trial: Trial, first: Trial) -> bool:
+    """Whether a reading has no grave doubt, and not a milder form of one that the first has."""
+    kinds = {doubt.kind for doubt in first.doubts if doubt.is_grave}
+    return not any(doubt.is_grave or doubt.kind in kinds for doubt in trial.doubts)
 
 
 def _preferred(first: Trial, sound: Sequence[Offer]) -> Offer | None:

@@ -195,7 +195,7 @@ def _given_away(owners: Sequence[str], labels: Sequence[str]) -> Iterator[Doubt]
 def _spelled_twice(images: Images, labels: Sequence[str]) -> Iterator[Doubt]:
     """Two names that are nearly the same, of which one is rare, or which no owner and no part has both."""
     counts, places = Counter(labels), defaultdict(set)
-    parts = ["train" if part == "val" else part for part in images.parts] or [""] * len(labels)
+    parts = [part == "test" for part in images.parts] or [False] * len(labels)
     for label, *place in zip(labels, images.clients or images.domains, parts, strict=True):
         places[label].add(tuple(place))
     names = [name for name, _ in counts.most_common()] if len(counts) <= MOST_COMPARED else []

@@ -57,8 +57,8 @@ def path_candidates(paths: Sequence[str]) -> Iterator[Candidate]:
     depth = min(MOST_LEVELS, Counter(path.count("/") - top for path in paths).most_common(1)[0][0])
     folders, names = zip(*(path.rpartition("/")[::2] for path in paths), strict=True)
     for level in range(depth):
-        for above in dict.fromkeys((0, depth - level - 1)):
-            text = "{group}/" * (above + 1) + "*/" * level
+        for count in dict.fromkeys((1, depth - level)):
+            text = "{group}/" * count + "*/" * level
             yield _candidate(f"{text}*", _folder_keys(text, folders), _folder_keys("{group}/" + "*/" * level, folders))
     scopes = {text: _folder_keys(text, folders) if text else None for text in ("", *_scopes(depth))}
     whole = [words(stem(name)) for name in names]

@@ -64,6 +64,7 @@ class Choices:
         columns: Mapping[str, str | int | None],
         root: str | Path | None,
         encoding: str | None,
+        classes: Mapping[str, str] | None = None,
     ) -> Self:
         """The choices as users give them. Raises ConfigError."""
         layout, exclude = ((texts,) if isinstance(texts, str) else tuple(texts) for texts in (layout, exclude))
@@ -76,4 +77,5 @@ class Choices:
         except ValueError as e:
             raise ConfigError(str(e)) from None
         names = {role: None if name is None else str(name) for role, name in columns.items()}
-        return cls(layout, exclude, names, Path(os.path.abspath(os.path.expanduser(root))) if root else None, encoding)
+        folder = Path(os.path.abspath(os.path.expanduser(root))) if root else None
+        return cls(layout, exclude, names, folder, encoding, dict(classes or {}))

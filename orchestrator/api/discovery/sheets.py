@@ -57,7 +57,9 @@ def read_sheet(file: Path, index: ImageIndex, encoding: str | None, path: str | 
     """A table, if one of its columns names images of the index. path: that column, if known. Raises DataError."""
 
     def names_image(cells: Sequence[str]) -> int:
-        return len(cells) > 1 and any(index.candidates(cell, {}) for cell in cells)
+        """A name counts more than a number, which may be the end of `0,5` in a table with semicolons."""
+        fits = (1 if cell.isdecimal() else 2 for cell in cells if index.candidates(cell, {}))
+        return max(fits, default=0) if len(cells) > 1 else 0
 
     table = open_table(file, names_image, encoding, separators=WITH_SPACES)
     rows = [cells for _, cells in table.rows()]
