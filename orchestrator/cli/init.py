@@ -63,7 +63,9 @@ def init(  # noqa: PLR0917
     from quorate.orchestrator.api.discovery.reading import Choices  # noqa: PLC0415
     from quorate.orchestrator.api.new_experiment import run_name  # noqa: PLC0415
 
-    choices = Choices.checked(layout, exclude, dict(map(_column, columns)), root, encoding, dict(map(_rename, renames)))
+    choices = Choices.checked(
+        layout, exclude, dict(map(_column, columns)), root, encoding, classes=dict(map(_rename, renames))
+    )
     name = run_name(images)
     target = to or Path("site.yaml" if site else f"{name}.yaml")
     _check_target(target, force=force)

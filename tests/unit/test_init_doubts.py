@@ -201,6 +201,17 @@ def test_rows_without_a_label_are_counted_and_left_out() -> None:
     assert "left out (no label): 5" in result.said and "not in the table" not in result.said
 
 
+@pytest.mark.slow
+@pytest.mark.filterwarnings("ignore")
+def test_rows_of_hugging_face_without_a_label_are_counted_and_left_out() -> None:
+    datasets = pytest.importorskip("datasets")
+    pictures = [{"bytes": path.read_bytes(), "path": None} for path in photos("loose/{c}{i}.png")]
+    packed = datasets.Dataset.from_dict({"image": pictures, "label": [*PETS * 4, None, None]})
+    packed.cast_column("image", datasets.Image()).save_to_disk("data")
+    result = found("data")
+    assert len(result.images) == 8 and "left out (no label): 2" in result.said
+
+
 def test_dicom_files_that_are_no_scans_are_counted_and_left_out() -> None:
     scans("data/{c}/{p}/slice{i}.dcm", i=range(2))
     scans("data/{c}/{p}/scout.dcm", ImageType="ORIGINAL\\PRIMARY\\LOCALIZER")

@@ -64,6 +64,7 @@ class Choices:
         columns: Mapping[str, str | int | None],
         root: str | Path | None,
         encoding: str | None,
+        *,
         classes: Mapping[str, str] | None = None,
     ) -> Self:
         """The choices as users give them. Raises ConfigError."""
