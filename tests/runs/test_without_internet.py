@@ -81,6 +81,14 @@ def test_an_incomplete_copy_is_never_used(hub_cache, file, damage):
         fingerprint(repo=NAME)
 
 
+def test_a_copy_is_found_under_the_name_that_the_command_prints(hub_cache):
+    copied(NAME)
+    shutil.rmtree(hub_cache)
+    assert fingerprint(repo=f"{NAME}@{COMMIT[:12]}") == fingerprint(repo=NAME)
+    assert "already has a complete copy" in command("weights", f"{NAME}@{COMMIT[:12]}").stdout
+    assert "another revision" in str(command("weights", f"{NAME}@{COMMIT[:1]}").exception)
+
+
 def test_checking_a_site_finds_a_changed_byte(hub_cache, tmp_path):
     site_in(tmp_path)
     assert "without internet, see `quorate weights" in command("check", "site.yaml").stdout

@@ -61,6 +61,11 @@ class Copy:
         """Bytes of all its files."""
         return sum(file.size for file in self.record.files.values())
 
+    def has_revision(self, revision: str) -> bool:
+        """Whether this is one of its revisions, or the start of its commit, as `name` shows it."""
+        is_short_commit = re.fullmatch(r"[0-9a-f]{7,}", revision)
+        return any(own == revision or (is_short_commit and own.startswith(revision)) for own in self.record.revisions)
+
     def check(self, *, contents: bool) -> None:
         """Raise ConfigError if a file is missing or has another size. contents: also compare the hashes."""
         for name, expected in self.record.files.items():
@@ -84,7 +89,7 @@ def find(root: Path, name: str) -> Copy | None:
     if not (folder := folder_of(root, model)).is_dir():
         return None
     copy = Copy.read(folder)
-    if copy.record.model != model or (revision and revision not in copy.record.revisions):
+    if copy.record.model != model or (revision and not copy.has_revision(revision)):
         return None
     copy.check(contents=False)
     return copy
