@@ -60,7 +60,7 @@ def _notes(experiment: Experiment, no_masks: str, left_out: list[str]) -> Iterat
         model = str(repo).partition("@")[0]
         yield f"backbone {model}: each site downloads it, or needs a copy from `quorate weights`"
     yield f"updates are not masked, because {no_masks}" if no_masks else "updates are masked"
-    yield "The sums show whether an image was trained on, and its label. The line `privacy` in the file limits that."
+    yield "the sums show whether an image was trained on, and its label; to limit that, remove the # before `privacy`"
     findings = Findings(quiet=True)
     check_sites(experiment, findings)
     yield from (f"warning: {warning}" for warning in findings.warnings)
