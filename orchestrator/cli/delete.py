@@ -19,23 +19,29 @@ from quorate.orchestrator.formatting import counted, listed, print_error, print_
 from quorate.orchestrator.reports import _descent
 from quorate.orchestrator.reports.run_catalog import RunCatalog
 from quorate.orchestrator.service.spool import Spool
-from quorate.orchestrator.storage import _deletion, keys
+from quorate.orchestrator.storage import _deletion, _used_names, keys, run_folder
 from quorate.orchestrator.storage._deletion import Files
 from quorate.orchestrator.storage.commits import LARGEST_EXPERIMENT
 from quorate.orchestrator.storage.outages import warn_once
-from quorate.schemas.errors import ConfigError, SettingsError
+from quorate.schemas.errors import ConfigError, QuorateError, SettingsError
+from quorate.schemas.events import StartedEvent, first
 from quorate.workers.governance import _run_files
 from quorate.workers.governance.site_file import site_here
 
 
 @dataclass(frozen=True)
 class _Found:
-    """What there is of a run. objects: their number in the store. private: the folder of the site, if it has a part."""
+    """What there is of a run. objects: their keys in the store. private: the folder of the site, if it has a part."""
 
     run: str
     parts: list[Files]
-    objects: int
+    objects: list[str]
     private: Path | None
+
+    @property
+    def is_at_coordinator(self) -> bool:
+        """Whether the store or `runs/` has the run."""
+        return bool(self.objects) or _deletion.has_result(self.run)
 
 
 @click.command()
@@ -53,11 +59,15 @@ def delete(run: str, yes: bool, keep_result: bool, site: Path | None) -> None:
     found = _find(keys.valid_run_name(run), environment, site, keep_result=keep_result)
     runtime = connect(environment, notify=warn_once) if found.objects else None
     _refuse_if_in_use(found, runtime)
+    if keep_result and runtime:
+        _refuse_if_result_is_behind(run, runtime)
     print_lines(formatting.stdout(), "\n".join(_listing(found, environment)))
     print_lines(formatting.stdout(), " ".join(_remarks(found, environment)), wrap=True)
     if not yes:
         _confirm(run)
         _refuse_if_in_use(found, runtime)
+    if _had_sites(found, environment):
+        _used_names.add(run)
     _delete(found, runtime)
     click.echo(f"deleted run {run}" + (", except its result" if keep_result else ""))
 
@@ -65,11 +75,11 @@ def delete(run: str, yes: bool, keep_result: bool, site: Path | None) -> None:
 def _find(run: str, environment: Settings, site: Path | None, *, keep_result: bool) -> _Found:
     here = site_here(site)
     try:
-        objects = len(_deletion.stored_keys(connect_blobs(environment, warn_once), run))
+        objects = _deletion.stored_keys(connect_blobs(environment, warn_once), run)
     except SettingsError:
         if not here:  # a site has no credentials for the store
             raise
-        objects = 0
+        objects = []
     if keep_result and objects and not _deletion.has_result(run):
         raise ConfigError(f"runs/ has no result of {run} to keep", hint=f"quorate run --resume {run} writes it")
     at_site = [p for p in _deletion.site_files(here.private, run, keep_result=keep_result) if p.files] if here else []
@@ -88,11 +98,27 @@ def _refuse_if_in_use(found: _Found, runtime: Runtime | None) -> None:
         raise _deletion.running(found.run)
     if found.private:
         _run_files.refuse_if_working(found.private, found.run)
-    places = {part.place.absolute() for part in found.parts}
+    places = {part.place.absolute() for part in _deletion.result_folders(found.run)}  # also if only the sums go
     for other, start in _starting_points(runtime):
         if other != found.run and Path(start).parent in places:
             message = f"run {other} starts from the model of {found.run}, and needs it until it has ended"
             raise ConfigError(message, hint=f"let {other} end, or delete it first")
+
+
+def _refuse_if_result_is_behind(run: str, runtime: Runtime) -> None:
+    """A run that has gone on since its folder was written has its newest model only in the store."""
+    stored = max(map(keys.commit_version, runtime.blobs.keys(keys.versions(run))), default=0)
+    kept = run_folder.read_report(run_folder.FOLDER / run / run_folder.REPORT).version
+    if kept < stored:
+        message = f"runs/{run} has version {kept}, but the store has version {stored}, which would be lost"
+        raise ConfigError(message, hint=f"quorate run --resume {run} writes the last one")
+
+
+def _had_sites(found: _Found, environment: Settings) -> bool:
+    with suppress(QuorateError):  # a damaged or partly deleted run can be deleted too
+        events = RunCatalog(environment).events(found.run) if found.is_at_coordinator else []
+        return bool(first(events, StartedEvent).experiment.get("sites"))
+    return False
 
 
 def _starting_points(runtime: Runtime | None) -> Iterator[tuple[str, str]]:
@@ -113,7 +139,9 @@ def _starting_points(runtime: Runtime | None) -> Iterator[tuple[str, str]]:
 def _listing(found: _Found, environment: Settings) -> Iterator[str]:
     yield f"This deletes of run {found.run}:"
     if found.objects:
-        yield f"- {environment.blobs}: its versions and sums ({counted(found.objects, 'object')})"
+        yield f"- {environment.blobs}: its versions and sums ({counted(len(found.objects), 'object')})"
+    if any(key.startswith(keys.uploads(found.run, "private")) for key in found.objects):
+        yield "  with the clients' private state, where some methods keep personal models"
     for part in found.parts:
         place = part.place.absolute()
         shown = os.path.relpath(place) if place.is_relative_to(Path.cwd()) else place
@@ -127,7 +155,7 @@ def _remarks(found: _Found, environment: Settings) -> Iterator[str]:
         yield "So do the ledger, the spent epsilon, and what the coordinator holds."
         if not _run_files.has_seen_end(found.private, found.run):
             yield "This site has not seen the run end. If it is only paused, the site cannot go on with it."
-    if not found.objects and not _deletion.has_result(found.run):
+    if not found.is_at_coordinator:
         return
     if not found.objects:
         yield f"The store {environment.blobs} has nothing of this run. If it ran with other settings, load them first."

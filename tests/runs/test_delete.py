@@ -3,6 +3,7 @@
 import os
 import shutil
 import time
+from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
@@ -11,7 +12,7 @@ from safetensors.torch import load_file
 from quorate.infra.blobs import FileBlobs
 from quorate.infra.state import FileState
 from quorate.orchestrator.service.spool import Ending, Spool, Submission
-from quorate.orchestrator.storage import run_folder
+from quorate.orchestrator.storage import _used_names, run_folder
 from quorate.schemas.experiment import Experiment
 from quorate.workers.governance import _run_files
 from quorate.workers.governance.ledger import Ledger
@@ -45,8 +46,9 @@ def site(coordinator, monkeypatch):
 
 
 def tree(root="."):
-    """All files and folders, without the empty lock files of runs."""
-    paths = (path for path in Path(root).rglob("*") if path.suffix != ".lock")
+    """All files and folders, without the empty lock files of runs and the names of deleted ones."""
+    used = {_used_names.FOLDER.parent, _used_names.FOLDER, *_used_names.FOLDER.glob("*")}
+    paths = (path for path in Path(root).rglob("*") if path.suffix != ".lock" and path not in used)
     return {path.as_posix(): path.read_bytes() if path.is_file() else None for path in paths}
 
 
@@ -79,6 +81,7 @@ def test_one_run_goes_from_the_folder_the_store_and_the_service_and_its_namesake
     gone = ("runs/jan", "runs/jan@1", "blobs/runs/jan", ".quorate/service/runs/jan", "state/jan@cancel")
     assert tree() == without(before, *gone)
     assert "there is no run 'jan'" in refused("jan", "--yes")
+    assert os.listdir(_used_names.FOLDER) == ["jan"]
 
 
 @pytest.mark.parametrize("typed", ["n\n", "\n", ""])
@@ -131,6 +134,7 @@ def test_a_model_stays_while_an_unfinished_run_starts_from_it(coordinator):
     Path("blobs/runs/feb").mkdir()
     Path("blobs/runs/feb/experiment.json").write_text(f'{{"start_from": "{Path.cwd()}/runs/jan/adapter.safetensors"}}')
     assert "run feb starts from the model of jan" in refused("jan", "--yes")
+    assert "run feb starts from the model of jan" in refused("jan", "--yes", "--keep-result")
     assert command("delete", "jan-2", "--yes").exit_code == 0
 
 
@@ -172,6 +176,18 @@ def test_the_sums_can_go_while_the_model_stays(coordinator):
     shutil.rmtree("runs/jan-2")
     assert "no result of jan-2 to keep" in refused("jan-2", "--yes", "--keep-result")
     assert command("delete", "jan-2", "--yes").exit_code == 0 and "jan-2" not in command("runs").stdout
+
+
+def test_no_result_is_kept_in_place_of_a_newer_version(coordinator):
+    shutil.copy("blobs/runs/jan/versions/00000001.json", "blobs/runs/jan/versions/00000002.json")
+    assert "the store has version 2, which would be lost" in refused("jan", "--yes", "--keep-result")
+
+
+def test_a_site_refuses_a_run_that_has_got_more_versions_since_it_ended(site):
+    ledger = Ledger(Path("private"))
+    last = next(record for record in ledger.records(print) if (record.run, record.kind) == ("jan", "train"))
+    ledger.append(last.model_copy(update={"version": 1, "time": datetime.now(UTC)}))
+    assert "may still be working for run jan" in refused("jan", "--yes")
 
 
 def test_a_site_deletes_no_other_file_of_its_private_folder(site):

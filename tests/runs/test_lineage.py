@@ -9,6 +9,7 @@ import pytest
 import quorate
 from quorate.orchestrator.export import _card_lineage
 from quorate.orchestrator.reports import site_results
+from quorate.orchestrator.storage import _used_names
 from quorate.orchestrator.storage.journal import read_journal
 from quorate.workers.governance.kept_results import KeptResults
 from tests.support.site_federation import Federation, command
@@ -80,6 +81,7 @@ def test_a_run_of_an_earlier_release_is_traced_through_the_folders_but_not_to_a_
         journal.write_text(journal.read_text().replace('"ancestors"', '"unknown"'))
     assert f"{FEB}\n{JAN}" in section("mar")
     command("delete", "jan", "--yes")
+    assert not _used_names.has("jan")  # it had no sites
     train("jan")
     assert "| jan | 1 | not on record |" in section("mar") and holders()["mar"].startswith("perhaps")
 

@@ -11,6 +11,7 @@ from pathlib import Path
 
 from quorate.infra._removal import files_in
 from quorate.schemas.errors import ConfigError
+from quorate.schemas.site_records import SentRecord
 from quorate.workers.governance.kept_results import KeptResults
 from quorate.workers.governance.ledger import Ledger
 
@@ -38,21 +39,27 @@ def kept_models(private: Path, run: str) -> list[Path]:
 
 
 def has_seen_end(private: Path, run: str) -> bool:
-    """Whether the site has the last version that the run has planned."""
+    """Whether the site has the last version that the run has planned, and the run has not got more versions since."""
     results = KeptResults(private)
+    trained_from = max((r.version or 0 for r in _sent(private, run) if r.kind == "train"), default=-1)
     with suppress(ConfigError):  # a damaged file can be deleted too
         for version in results.versions(run)[-1:]:
-            return all(version >= k.setting.experiment.rounds.versions for k in results.read(run, version).values())
+            planned = (kept.setting.experiment.rounds.versions for kept in results.read(run, version).values())
+            return trained_from < version and max(planned, default=0) <= version
     return False
 
 
 def refuse_if_working(private: Path, run: str) -> None:
     """Raise ConfigError if the run has not reached its end here, and something has left for it recently."""
-    sent = (record.time.timestamp() for record in Ledger(private).records(lambda _: None) if record.run == run)
+    sent = (record.time.timestamp() for record in _sent(private, run))
     left_s = max(sent, default=0.0) + QUIET_S - time.time()
     if left_s > 0 and not has_seen_end(private, run):
         hint = f"let it end, or stop the site's worker and try again in {ceil(left_s / 60)} min"
         raise ConfigError(f"this site may still be working for run {run}", hint=hint)
+
+
+def _sent(private: Path, run: str) -> list[SentRecord]:
+    return [record for record in Ledger(private).records(lambda _: None) if record.run == run]
 
 
 def _version(file: Path) -> int:
