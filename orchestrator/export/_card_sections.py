@@ -1,14 +1,12 @@
 """The sections of a run's report, as a model card shows them."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 
-from quorate.orchestrator.export._markdown import code, table, text
+from quorate.orchestrator.export._markdown import table, text
 from quorate.orchestrator.reports import _sections, summary
 from quorate.orchestrator.reports._tables import Rows
 from quorate.schemas.evaluations import Evaluations
-from quorate.schemas.events import ContinuedEvent, first
 from quorate.schemas.report import Report
-from quorate.schemas.run_records import Event
 
 ROOM = _sections.Room(rows=50, is_wide=True)
 
@@ -25,13 +23,6 @@ def sections(report: Report, evaluations: Evaluations, version: int) -> Iterator
             yield section.note
         for rows in section.details:
             yield from _table(rows)
-
-
-def origin(events: Sequence[Event], evaluations: Evaluations) -> Iterator[str]:
-    """A paragraph on the run that this one started from, if there is one."""
-    if (earlier := first(events, ContinuedEvent).run) or evaluations.experiment.get("start_from"):
-        run = f"run {code(earlier)}" if earlier else "an earlier run"
-        yield f"This run started from {run}. So this model has also learned from the images of that run."
 
 
 def _table(rows: Rows) -> Iterator[str]:

@@ -200,7 +200,6 @@ def _data(card: CardData, evaluations: Evaluations, scores: Mapping[str, Score])
         "The numbers of images are those that the owners reported. Nobody trains on held-out images.",
         table(("owner", "domain", "train", "validation", "test"), rows),
         *([f"{skipped} unreadable files were skipped."] if skipped else []),
-        *_card_sections.origin(card.events, evaluations),
     ]
 
 
