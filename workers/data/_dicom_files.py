@@ -10,14 +10,14 @@ from quorate.workers.data._opened_once import remembered
 from quorate.workers.data.file_tree import left_out
 from quorate.workers.data.images import ListedImage
 from quorate.workers.pixels import image_files
-from quorate.workers.pixels._dicom_kinds import Tags
+from quorate.workers.pixels.dicom import _Tags
 
 NEVER_DICOM = frozenset({".png", ".jpg", ".jpeg", ".webp", ".bmp", ".gif", ".tif", ".tiff", ".avif", ".heic"})
 """Files that are not opened to look for tags."""
 
 
 @remembered
-def tags_of(path: Path) -> Tags | None:
+def tags_of(path: Path) -> _Tags | None:
     """The tags of a DICOM file; None for any other file."""
     if path.suffix.lower() not in NEVER_DICOM:
         with suppress(DataError):  # the task that needs the image reports it
@@ -41,11 +41,11 @@ def without_extras(listed: Sequence[ListedImage]) -> tuple[list[ListedImage], tu
     return kept, tuple(note for kind, paths in sorted(extras.items()) for note in left_out(paths, f"DICOM {kind}"))
 
 
-def _kinds(files: Sequence[Tags | None]) -> list[str]:
+def _kinds(files: Sequence[_Tags | None]) -> list[str]:
     """Many collections consist of converted pictures. But beside the scans of its study, one is a screenshot."""
     scanned = {tags.study for tags in files if tags and tags.study and not (tags.kind or tags.is_capture)}
 
-    def kind(tags: Tags) -> str:
+    def kind(tags: _Tags) -> str:
         return tags.kind or ("screenshots" if tags.is_capture and tags.study in scanned else "")
 
     return [kind(tags) if tags else "" for tags in files]

@@ -9,7 +9,7 @@ from quorate.schemas.names import reading
 from quorate.workers.data._dicom_files import NEVER_DICOM, tags_of
 from quorate.workers.data.disjoint_sets import DisjointSets
 from quorate.workers.data.images import Images
-from quorate.workers.pixels._dicom_kinds import Tags
+from quorate.workers.pixels.dicom import _Tags
 
 __all__ = ["NEVER_DICOM", "PLACEHOLDER", "patient_of", "with_patients"]
 
@@ -49,13 +49,13 @@ def patient_of(path: Path) -> str:
     return tags.patient if tags else ""
 
 
-def _patient_ids(files: Sequence[Tags | None]) -> list[str]:
+def _patient_ids(files: Sequence[_Tags | None]) -> list[str]:
     """The id of each file's patient. An id that several issuers have given means several patients."""
     issuers = defaultdict(set)
     for tags in filter(None, files):
         issuers[reading(tags.patient)].add(reading(tags.issuer))
 
-    def full_id(tags: Tags) -> str:
+    def full_id(tags: _Tags) -> str:
         patient = reading(tags.patient)
         is_shared = patient and len(issuers[patient]) > 1 and "" not in issuers[patient]
         return f"{patient} of {reading(tags.issuer)}" if is_shared else patient

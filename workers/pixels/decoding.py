@@ -30,8 +30,8 @@ import numpy as np
 from PIL import Image, ImageFile, UnidentifiedImageError
 
 from quorate.workers.pixels import bit_depth, dicom, other_formats
-from quorate.workers.pixels._dicom_kinds import Tags
 from quorate.workers.pixels.bit_depth import BITS, LARGEST_SAMPLE, OTHER_BYTE_ORDER, PHOTOMETRIC, PLANES  # noqa: F401
+from quorate.workers.pixels.dicom import _Tags
 
 FORMATS = ("PNG", "JPEG", "WEBP", "BMP", "GIF", "TIFF", "AVIF", "HEIF", "PPM")
 """The formats that Pillow decodes. Its other decoders are not used, because some start programs."""
@@ -78,7 +78,7 @@ MAX_ASPECT_RATIO = 200
 
 ORIENTATION = 0x0112
 TILE = 0x0142, 0x0143
-"""Tags of EXIF and TIFF."""
+"""_Tags of EXIF and TIFF."""
 
 TO_UPRIGHT = {
     2: Image.Transpose.FLIP_LEFT_RIGHT,
@@ -191,7 +191,7 @@ def patient_id(file: BinaryIO) -> str:
         return dicom.patient_id(file, _limit_dicom, MAX_FILE_SIZE) if dicom.is_dicom(_start(file)) else ""
 
 
-def _dicom_tags(file: BinaryIO) -> Tags | None:
+def _dicom_tags(file: BinaryIO) -> _Tags | None:
     """Some tags of a DICOM file; None for another format. Raises ValueError with the reason."""
     with _quiet():
         return dicom._tags(file, _limit_dicom, MAX_FILE_SIZE) if dicom.is_dicom(_start(file)) else None

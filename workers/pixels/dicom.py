@@ -11,12 +11,12 @@ import re
 import zlib
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from typing import Any, BinaryIO
+from dataclasses import dataclass
+from typing import Any, BinaryIO, Self
 
 from PIL import ImageFile
 
 from quorate.workers.pixels import dicom_compression, dicom_display
-from quorate.workers.pixels._dicom_kinds import Tags
 
 PREAMBLE = 132
 """Bytes before the first element, including `DICM`."""
@@ -40,6 +40,52 @@ Limit = Callable[[BinaryIO], BinaryIO]
 """Puts a limit on the reads of a file."""
 
 
+_SEGMENTATION, _CAPTURE = "1.2.840.10008.5.1.4.1.1.66.", "1.2.840.10008.5.1.4.1.1.7."
+"""How the classes of segmentations and of secondary captures begin."""
+
+_IMAGE_TYPES = {
+    "localizers": {"LOCALIZER", "SCOUT", "TOPOGRAM"},
+    "screenshots": {"SCREEN SAVE", "SCREENSAVE", "SCREENSHOT", "DOSE_INFO", "DOSE REPORT", "CT_SOM5 PROT"},
+}
+"""Values of ImageType."""
+
+
+@dataclass(frozen=True, repr=False, slots=True)
+class _Tags:
+    """The tags that say whom a file shows, and what kind of picture it is. An empty text is a missing tag.
+
+    kind: what the file is if it is no scan. is_capture: it is a secondary capture.
+    """
+
+    patient: str
+    issuer: str
+    study: str
+    series: str
+    kind: str
+    is_capture: bool
+
+    @classmethod
+    def of(cls, dataset: Any) -> Self:
+        """The tags in a data set of pydicom."""
+
+        def text(name: str) -> str:
+            return str(dataset.get(name) or "").strip()
+
+        types = dataset.get("ImageType") or ()
+        types = {str(name).strip().upper() for name in ([types] if isinstance(types, str) else types)}
+        kind = next((kind for kind, names in _IMAGE_TYPES.items() if names & types), "")
+        sop_class = f"{text('SOPClassUID')}."
+        is_segmentation = sop_class.startswith(_SEGMENTATION) or text("Modality") == "SEG"
+        return cls(
+            patient=text("PatientID"),
+            issuer=text("IssuerOfPatientID"),
+            study=text("StudyInstanceUID"),
+            series=text("SeriesInstanceUID"),
+            kind="segmentations" if is_segmentation else kind,
+            is_capture=sop_class.startswith(_CAPTURE),
+        )
+
+
 class DicomError(ValueError):
     """A reason that quotes no tag."""
 
@@ -58,10 +104,10 @@ def patient_id(file: BinaryIO, limit: Limit, max_bytes: int) -> str:
     return _tags(file, limit, max_bytes).patient
 
 
-def _tags(file: BinaryIO, limit: Limit, max_bytes: int) -> Tags:
+def _tags(file: BinaryIO, limit: Limit, max_bytes: int) -> _Tags:
     """Raises DicomError."""
     with _without_tags():
-        return Tags.of(_Reader(file, limit, max_bytes).dataset)
+        return _Tags.of(_Reader(file, limit, max_bytes).dataset)
 
 
 class DicomImage(ImageFile.ImageFile):

@@ -15,7 +15,7 @@ from PIL import Image
 from quorate.infra.files import open_regular
 from quorate.schemas.errors import DataError
 from quorate.workers.pixels import decoding
-from quorate.workers.pixels._dicom_kinds import Tags
+from quorate.workers.pixels.dicom import _Tags
 
 
 @dataclass(frozen=True)
@@ -58,7 +58,7 @@ def patient_id(path: Path) -> str:
         return decoding.patient_id(file)
 
 
-def _dicom_tags(path: Path) -> Tags | None:
+def _dicom_tags(path: Path) -> _Tags | None:
     """Some tags from the header of a DICOM file; None for another format. Raises DataError."""
     with _open(path) as file, _naming(path):
         return decoding._dicom_tags(file)
