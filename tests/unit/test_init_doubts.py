@@ -112,6 +112,8 @@ def test_a_class_that_may_be_spelled_twice_is_a_question() -> None:
     [
         ("malignant", "malignent", True),
         ("benign mass", "bengin mass", True),
+        ("cat", "cat.", True),
+        ("HER2+", "HER2-", False),
         ("typical", "atypical", False),
         ("type a", "type b", False),
         ("grade1", "grade2", False),

@@ -47,6 +47,9 @@ STRAY = 0.01
 MANY_CLASSES, RARE = 10, 5
 """Of at least so many classes, most should have at least so many images."""
 
+PUNCTUATION = " .,;:!?*'\""
+"""Around a name. Not + and -, which tell `HER2+` from `HER2-`."""
+
 MOST_COMPARED = 300
 """With more classes, their spellings are not compared."""
 
@@ -211,10 +214,12 @@ def _spelled_twice(images: Images, labels: Sequence[str]) -> Iterator[Doubt]:
 
 
 def _is_misspelt(name: str, other: str, *signs: bool) -> bool:
-    """Whether one long name is the plural of the other, or differs by one slip within a long word."""
+    """Whether two names differ in punctuation, in a plural, or by one slip within a long word."""
     if not any(signs):
         return False
     one, two = (set(re.findall(r"[^\W_]+", text.lower())) for text in (name, other))
+    if one == two:
+        return name.strip(PUNCTUATION) == other.strip(PUNCTUATION)
     if len(one - two) != 1 or len(two - one) != 1:
         return False
     short, long = sorted(one ^ two, key=len)
