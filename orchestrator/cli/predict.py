@@ -143,7 +143,7 @@ def _grouping(files: _Files, per: str, table: Path | None, path_column: str) -> 
         group_of = _group_names.by_pattern(per, files.given)
         hint = "the pattern must match the path below the given folder, or the name of the file"
     elif per in ("patient", "folder"):
-        group_of = _group_names.by_patient() if per == "patient" else _group_names.by_folder
+        group_of = _group_names.by_patient(files.walk()) if per == "patient" else _group_names.by_folder
         hint = "only DICOM files have a patient id; use --per folder, a pattern or --table"
     else:
         raise click.UsageError("--per takes patient, folder, a pattern with {group}, or a column of --table")

@@ -160,6 +160,29 @@ def test_dicom_files_are_grouped_by_patient_across_folders_and_other_images_stay
     assert "if an anonymiser wrote it" in predict("ct/1/IM1", "ct/2/IM1", "--per", "patient").stderr
 
 
+def test_patients_of_two_hospitals_with_the_same_id_get_two_answers(predict):
+    pixels = np.full((8, 8, 3), COLOURS["blue"], np.uint8)
+    for i, (patient, issuer) in enumerate([("7", "North"), ("7", "South"), ("7", "NORTH"), ("8", "North")]):
+        write(f"ct/IM{i}", dicom(pixels, "RGB", PatientID=patient, IssuerOfPatientID=issuer))
+    assert sizes(predict("ct", "--per", "patient", "--json")) == {"7 of North": 2, "7 of South": 1, "8": 1}
+
+
+@pytest.mark.parametrize("series", ["", "ct/"])
+def test_a_row_for_another_patient_never_names_a_file_of_the_same_name(predict, series):
+    for name in ("1.png", "2.png"):
+        write(f"new/ann/{series}{name}", coloured("blue"))
+    rows = ["path,case", f"ann/{series}1.png,A", f"bob/{series}1.png,B", f"bob/{series}2.png,B"]
+    write("cases.csv", "\n".join(rows).encode())
+    done = predict("new", "--table", "cases.csv", "--per", "case", "--json")
+    assert sizes(done) == {"A": 1, f"new/ann/{series}2.png": 1}
+
+
+def test_a_name_that_several_files_have_needs_its_folders(predict):
+    write("scans/bob/ann_1.png", coloured("green"))
+    write("cases.csv", b"path,case\nann_1.png,A\n")
+    assert "write its folders" in str(predict("scans", "--table", "cases.csv", "--per", "case").exception)
+
+
 def test_a_table_names_the_groups_by_path_name_or_id(predict):
     write("old/bob_1.png", b"another file of the same name")
     rows = ["File;Case", "scans/ann/ann_1.png;7", "ann_2.png;8", "ann_3;7", "old/bob_1.png;9", "absent.png;9"]

@@ -1,6 +1,8 @@
 """Finds the patient or group of an image to classify, from the same sources as in training data."""
 
 import os
+import re
+from collections import defaultdict
 from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
 
@@ -8,10 +10,10 @@ from quorate.infra.formats.tables import Table, open_table
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.names import reading
 from quorate.schemas.validation_errors import shorten, suggestion
+from quorate.workers.data._dicom_files import tags_of
 from quorate.workers.data.image_index import ImageIndex
 from quorate.workers.data.image_tables import parse_cell
 from quorate.workers.data.path_patterns import PathPattern
-from quorate.workers.data.patients import patient_of
 from quorate.workers.data.table_columns import column_indices, plain
 from quorate.workers.data.table_paths import TablePaths
 
@@ -24,12 +26,21 @@ def by_folder(image: Path) -> str:
     return str(image.parent)
 
 
-def by_patient() -> GroupOf:
-    """DICOM's patient id. As in training, ids that differ only in case or spaces are one patient."""
-    spellings: dict[str, str] = {}
+def by_patient(images: Iterable[Path]) -> GroupOf:
+    """DICOM's patient id.
+
+    As in training, ids that differ only in case or spaces are one patient, and an id that several issuers have given
+    means several patients.
+    """
+    spellings, issuers = dict[str, str](), defaultdict[str, set[str]](set)
+    for tags in filter(None, map(tags_of, images)):
+        issuers[reading(tags.patient)].add(reading(tags.issuer))
 
     def group_of(image: Path) -> str:
-        patient = patient_of(image)
+        if not ((tags := tags_of(image)) and tags.patient):
+            return ""
+        own = issuers[reading(tags.patient)]
+        patient = f"{tags.patient} of {tags.issuer}" if len(own) > 1 and "" not in own else tags.patient
         return spellings.setdefault(reading(patient), patient)
 
     return group_of
@@ -58,15 +69,33 @@ def by_column(file: Path, column: str, path_column: str, images: Iterable[Path])
 
     Raises DataError, also if two rows put one image into different groups.
     """
-    index = ImageIndex(Path(), {_key(image): {} for image in images})
+    index = ImageIndex(Path(), {Path(os.path.abspath(image)).as_posix(): {} for image in images})
     paths, groups = TablePaths(file.parent), dict[str, str]()
     for at, name, group in _rows(file, path_column, column):
         path = paths.find(name)
-        image = _key(path) if os.path.isfile(path) else index.find(name, {}, at)
+        image = _key(path) if os.path.isfile(path) else _named(index, name, at)
         if image and groups.setdefault(image, group) != group:
             both = f"{shorten(group)!r} here, and in {shorten(groups[image])!r} above"
             raise DataError(f"{at}{image} is in the group {both}", hint="correct one of the rows")
     return lambda image: groups.get(_key(image), "")
+
+
+def _named(index: ImageIndex, name: str, at: str) -> str | None:
+    """The key of the image whose path ends with this name. Raises DataError if there are several.
+
+    All folders in the name must fit. The table may have rows for other patients, whose files often have the same names.
+    """
+    folders = [reading(folder) for folder in re.split(r"[/\\]", name)[:-1] if folder not in ("", ".", "..")]
+    ending = "/".join(["", *folders, ""])
+    found = [path for path in index.candidates(name, {}) if _folders_of(path).endswith(ending)]
+    if len(found) > 1:
+        message = f"{at}{shorten(name)!r} may mean {found[0]} or {found[1]}"
+        raise DataError(message, hint="write its folders before the name")
+    return _key(Path(found[0])) if found else None
+
+
+def _folders_of(path: str) -> str:
+    return "".join(f"{reading(folder)}/" for folder in path.split("/")[:-1])
 
 
 def _key(image: Path) -> str:
