@@ -6,7 +6,6 @@ from collections.abc import Awaitable, Callable
 from functools import partial
 from importlib.resources import files
 
-from prometheus_client import CONTENT_TYPE_PLAIN_0_0_4
 from starlette.applications import Starlette
 from starlette.exceptions import HTTPException
 from starlette.requests import Request
@@ -96,7 +95,7 @@ class _Handlers:
         return JSONResponse(self._identity | about | {"flags": self._predictor.flags, "max_upload_bytes": limit})
 
     async def show_metrics(self, _: Request) -> Response:
-        return Response(self.metrics.text(), media_type=CONTENT_TYPE_PLAIN_0_0_4)
+        return Response(self.metrics.text(), media_type="text/plain; version=0.0.4")
 
     async def metadata(self, request: Request) -> Response:
         self._check_model(request)
