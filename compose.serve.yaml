@@ -1,5 +1,6 @@
 # A prediction server in a container (docs/serve.md). MODEL is the folder of a run or of an export.
-# MODEL=./results/demo QUORATE_SERVE_TOKEN=$(openssl rand -hex 24) docker compose -f compose.serve.yaml up --detach
+#   export MODEL=./results/demo QUORATE_SERVE_TOKEN=$(openssl rand -hex 24)
+#   docker compose -f compose.serve.yaml up --build --detach --wait
 name: quorate-serve
 
 services:
@@ -15,6 +16,7 @@ services:
     command: quorate serve /model --host 0.0.0.0 ${SERVE_OPTIONS:-}
     environment:
       QUORATE_SERVE_TOKEN: ${QUORATE_SERVE_TOKEN:?is not set. `openssl rand -hex 24` makes one}
+      QUORATE_WEIGHTS: /model/weights # for a machine without internet: the copy from `quorate weights`
       HTTPS_PROXY: # this and the next two are for the download of a model; they stay unset unless the host sets them
       HF_ENDPOINT:
       HF_HUB_OFFLINE:

@@ -1,4 +1,4 @@
-"""compose.serve.yaml on a real Docker engine. It uses the image that test_compose.py has built, or builds one."""
+"""compose.serve.yaml on a real Docker engine. It builds the image first, so that it never tests an old one."""
 
 import json
 import os
@@ -41,7 +41,7 @@ def test_compose_serves_a_model_behind_its_token_and_stops_cleanly(tmp_path: Pat
         return done.stdout
 
     try:
-        compose("up", "--detach", "--wait", "--wait-timeout", "300")
+        compose("up", "--build", "--detach", "--wait", "--wait-timeout", "300")
         address = compose("port", "serve", "8000").strip()
         with httpx.Client(base_url=f"http://{address}", timeout=HANGS_S, trust_env=False) as client:
             assert "Drop an image here" in client.get("/").text  # the wheel has the files of the page
