@@ -308,7 +308,8 @@ def test_predict_classifies_what_can_be_read_and_names_what_cannot(quorate: Quor
     readable = [f"mine/{colour}/{i:03}.png" for colour in ("amber", "blue", "green") for i in range(5)]
     assert said.code == 1 and [line.split()[0] for line in said.out.splitlines()] == readable
     assert all(re.fullmatch(r"\S+ {2,}(\w+ [0-9.]+ %( {2})?){2}", line) for line in said.out.splitlines())
-    cut, notes, left_out = said.err.splitlines()
+    no_flag, cut, notes, left_out = said.err.splitlines()
+    assert no_flag == "quorate: this model has no flag for unfamiliar images: it classifies any image"
     assert cut.startswith("quorate: cannot read mine/blue/cut.png: ") and "cannot read mine/notes.txt" in notes
     assert left_out == "quorate: left out 1 of 18 files (not images): mine/notes.txt"
     told = json.loads(quorate("predict", "runs/seen", "mine", "--json", "--top", "9", *toy).out)
@@ -319,7 +320,7 @@ def test_predict_classifies_what_can_be_read_and_names_what_cannot(quorate: Quor
         assert {t["class"] for t in image["top"]} == {"amber", "blue", "green"}
         assert sum(t["probability"] for t in image["top"]) == pytest.approx(1, abs=1e-5)
     whole = quorate("predict", "runs/seen/adapter.safetensors", "mine/amber", *toy)
-    assert (whole.code, whole.err, len(whole.out.splitlines())) == (0, "", 5)
+    assert (whole.code, whole.err, len(whole.out.splitlines())) == (0, f"{no_flag}\n", 5)
     _mistake(quorate("predict", "seen", "mine"), "tests.support.toys:ToyBackbone", "--plugin")
     _mistake(quorate("export", "seen", "--to", "made", *toy), "ToyBackbone", "open_clip")
     _mistake(quorate("predict", "runs/seen/report.json", "mine", *toy), "runs/seen/report.json is not an adapter")
