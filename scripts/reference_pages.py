@@ -6,7 +6,6 @@ from typing import Any, get_args
 
 from pydantic import BaseModel
 
-from benchmarks.markdown import table
 from quorate.orchestrator.experiment import key_list
 from quorate.orchestrator.experiment.parameters import introduction, parameters
 from quorate.schemas.report import Report
@@ -52,6 +51,9 @@ MEANINGS = {
     "seed": "that of the experiment",
     "code_version": "the release of Quorate that started the run",
     "backbone_fingerprint": "a hash of the backbone's weights, architecture, preprocessing and precision",
+    "Answered.images": "the number of test images",
+    "Answered.answered": "those that the model is sure of",
+    "Answered.wrong": "those of the answered ones that it gets wrong",
     "Benefit.mean": "the mean over the owners",
     "Benefit.clients": "by owner",
     "Best.version": "its number",
@@ -66,6 +68,7 @@ MEANINGS = {
     "Scores.precision": "mean precision",
     "Scores.auc": "mean area under the one-vs-rest ROC curve",
     "Scores.auc_error": "the most by which `auc` can be off",
+    "Trust.contradictions": "owners whose labels contradict those of the others",
 }
 """For keys whose schema has no description."""
 
@@ -98,12 +101,12 @@ def _models_in(annotation: Any) -> Iterator[type[BaseModel]]:
 
 def _section(model: type[BaseModel]) -> str:
     fields, prefix = model.model_json_schema()["properties"], "" if model is Report else f"{model.__name__}."
-    rows = []
+    rows = ["key | type | meaning", "--- | --- | ---"]
     for key in parameters(model):
         meaning = model.model_fields[key.name].description or key.meaning or MEANINGS.get(prefix + key.name, "")
-        rows.append([f"`{key.name}`", _type(fields[key.name]), _linked(meaning)])
+        rows.append(f"`{key.name}` | {_type(fields[key.name])} | {_linked(meaning) or '|'}")
     head = "## Keys of the file" if model is Report else f"## {model.__name__}\n\n{_linked(introduction(model))}"
-    return f"{head.rstrip()}\n\n{table(['key', 'type', 'meaning'], rows)}"
+    return "\n".join([head.rstrip(), "", *rows, ""])
 
 
 def _type(field: dict[str, Any]) -> str:
