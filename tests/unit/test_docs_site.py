@@ -6,6 +6,19 @@ import yaml
 from scripts import docs_site
 from scripts.docstring_lists import as_list
 
+README = (docs_site.ROOT / "README.md").read_text()
+
+
+def test_the_navigation_has_every_page_once() -> None:
+    home, *sections = docs_site.navigation(README)
+    entries = [entry for section in sections for pages in section.values() for entry in pages]
+    paths = [entry if isinstance(entry, str) else next(iter(entry.values())) for entry in entries]
+    docs = docs_site.ROOT / "docs"
+    assert home == {"Home": "index.md"}
+    assert sorted(path for path in paths if not path.startswith("repository/")) == sorted(
+        page.relative_to(docs).as_posix() for page in docs.rglob("*.md")
+    ), "link each page of docs/ in the table under `## Documentation` in README.md"
+
 
 @pytest.mark.parametrize(
     ("source", "written", "shown"),
