@@ -12,6 +12,7 @@ from itertools import takewhile
 from quorate.infra.runtime import Runtime
 from quorate.orchestrator import run as runs
 from quorate.orchestrator.formatting import one_line
+from quorate.orchestrator.storage import _used_names
 from quorate.orchestrator.storage.commits import Commits
 from quorate.orchestrator.storage.more_versions import is_resumable
 from quorate.orchestrator.storage.run_folder import FOLDER, read_report
@@ -46,6 +47,7 @@ def next_attempt(runtime: Runtime, experiment: Experiment, name: str) -> tuple[s
 
     Raises ConfigError.
     """
+    _used_names.refuse(name)
     failure = ""
     for candidate in numbered(name):
         status, reason = ending(runtime, candidate) or ("", "")
@@ -100,4 +102,4 @@ def numbered(name: str) -> Iterator[str]:
 
 
 def _is_free(runtime: Runtime, name: str) -> bool:
-    return not (FOLDER / name).exists() and not runs.exists(runtime, name)
+    return not ((FOLDER / name).exists() or _used_names.has(name) or runs.exists(runtime, name))

@@ -1,12 +1,14 @@
 """Checks an experiment and hands it to the service, as a new run or to one that it continues. Needs no secret."""
 
+from itertools import filterfalse
+
 from quorate.infra import settings
 from quorate.orchestrator import run as runs
 from quorate.orchestrator.api.run_names import numbered
 from quorate.orchestrator.experiment import preflight
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.service.spool import Job, Service, Spool, Submission
-from quorate.orchestrator.storage import more_versions
+from quorate.orchestrator.storage import _used_names, more_versions
 from quorate.orchestrator.storage.run_folder import FOLDER, REPORT, read_report
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment
@@ -49,7 +51,9 @@ def _choose(spool: Spool, experiment: Experiment, name: str | None) -> Job:
 
     Without a name, only a submitted run that has not finished is continued.
     """
-    for job in map(spool.job, numbered(name or experiment.name)):
+    if name:
+        _used_names.refuse(name)
+    for job in map(spool.job, filterfalse(_used_names.has, numbered(name or experiment.name))):
         if not job.exists() and not (FOLDER / job.name).exists():
             return job
         status, is_named = _status(job, experiment), job.name == name
