@@ -47,12 +47,14 @@ def init(
     columns: Mapping[str, str | int | None] | None = None,
     root: str | Path | None = None,
     encoding: str | None = None,
+    rename: Mapping[str, str] | None = None,
     verbose: bool = True,
 ) -> dict[str, Any]:
     """An experiment for a folder of images or a table of labels, as a dict for `run`.
 
     It is what `quorate init` writes: the layout, owners, rounds and a backbone that fit the images.
     layout, exclude, columns, root, encoding: as in the data sets `folder` and `csv`, if they should not be guessed.
+    rename: other names for classes, such as `{"cats": "cat"}`.
     verbose: whether to print on stderr what was found and what was left out. Raises DataError, ConfigError.
     """
     logs.set_up_library()
@@ -60,7 +62,7 @@ def init(
     from quorate.orchestrator.api.new_experiment import propose, run_name  # noqa: PLC0415
 
     source = Path(os.path.expanduser(images)).absolute()
-    choices = Choices.checked(layout, exclude, columns or {}, root, encoding)
+    choices = Choices.checked(layout, exclude, columns or {}, root, encoding, classes=rename)
     proposal = propose(source, str(source), run_name(source), settings.read().cache, choices)
     if verbose:
         print(*proposal.found, sep="\n", file=sys.stderr)
