@@ -7,11 +7,13 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from quorate.infra import settings
+from quorate.orchestrator.export import _backbone_copy
 from quorate.orchestrator.export.client_model import chosen, has_personal_models
 from quorate.orchestrator.export.result_lookup import Wanted, find_result
 from quorate.orchestrator.storage import run_folder
 from quorate.workers.inference.adapter_file import Adapter, _with_error_rate, with_weights
 from quorate.workers.inference.classifier import Classifier, classifier
+from quorate.workers.models._unavailable import WeightsUnavailable
 
 
 @dataclass(frozen=True)
@@ -57,8 +59,14 @@ def model_at(
 ) -> Opened:  # fmt: skip
     """The model in a file or folder on this disk. The arguments are those of `chosen`. Raises ConfigError."""
     adapter = _with_error_rate(chosen(path, group, client, plugins, site), error_rate)
-    model = classifier(with_weights(adapter, weights), settings.read().cache, plugins)
-    return Opened(model, adapter, run_folder.find_adapter(path).parent, tuple(_notes(model, plugins)))
+    folder, cache = run_folder.find_adapter(path).parent, settings.read().cache
+    try:
+        model = classifier(with_weights(adapter, weights), cache, plugins)
+    except WeightsUnavailable:
+        if weights or (on_copy := _backbone_copy.on_copy(adapter, folder)) is None:
+            raise
+        model = classifier(on_copy, cache, plugins)
+    return Opened(model, adapter, folder, tuple(_notes(model, plugins)))
 
 
 def _notes(model: Classifier, plugins: Collection[str] | None) -> Iterator[str]:

@@ -10,7 +10,7 @@ from pydantic import ValidationError
 
 from quorate.infra import settings
 from quorate.infra.runtime import connect_blobs
-from quorate.orchestrator.export import _self_check, decoding_copy, model_card
+from quorate.orchestrator.export import _backbone_copy, _self_check, decoding_copy, model_card
 from quorate.orchestrator.export._open_model import Opened, model_at
 from quorate.orchestrator.export.client_model import has_personal_models, personal_adapters
 from quorate.orchestrator.storage import _lineage, run_folder
@@ -143,7 +143,8 @@ def export(
     lineage = [run.model_dump(mode="json") for run in _lineage.lineage(report.run, adapter.facts.version, events)]
     with run_folder.atomic_folder(to) as part:
         if tag is None:
-            _export.write(model.features.backbone, part / "backbone")
+            _export.write(model.features.backbone, part / _backbone_copy.FOLDER)
+            _backbone_copy.record(adapter.facts, part)
         _write_all(part, opened, clients, plugins, lineage)
         card = model_card.CardData(
             _shown(adapter.facts), report, tuple(events), tag, size(adapter.tensors), is_personal, tuple(clients),

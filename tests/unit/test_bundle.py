@@ -160,7 +160,7 @@ def test_the_script_needs_nothing_of_quorate_and_says_what_predict_says(
 def test_it_holds_what_is_listed_and_no_path_of_this_machine(folder: Path, mini: dict[str, object]) -> None:
     made = exported(folder, "whole", {"name": "fedclip"}, mini)
     held = {str(p.relative_to(made)) for p in made.rglob("*") if p.is_file()}
-    backbone = {"backbone/open_clip_config.json", "backbone/open_clip_model.safetensors"}
+    backbone = {"backbone/open_clip_config.json", "backbone/open_clip_model.safetensors", "backbone/fingerprints"}
     parts = ("__init__", "bit_depth", "dicom", "dicom_compression", "dicom_display", "image_transform", "other_formats")
     assert held == {
         "README.md",
@@ -201,18 +201,25 @@ def test_it_holds_no_path_of_an_adapters_own_backbone(
     predict(tmp_path / "flat-0", images, f"--weights={folder / 'mini.pt' if form == 'file' else saved_to}")
 
 
-def test_predict_reads_an_export_whose_weights_are_named(
+def test_predict_reads_an_export_with_its_own_backbone_or_with_named_weights(
     folder: Path, mini: dict[str, object], capsys: pytest.CaptureFixture[str]
 ) -> None:
     made = exported(folder, "named", {"name": "fedavg"}, mini)
     images = sorted((folder / "images").rglob("*.png"))[:2]
-    with pytest.raises(ConfigError, match=r"mini\.pt"):
-        predict(made, images)
     capsys.readouterr()
+    predict(made, images)
+    on_copy = capsys.readouterr().out
     predict(made, images, f"--weights={folder / 'mini.pt'}")
     from_export = capsys.readouterr().out
     predict(folder / "runs" / "named", images)
-    assert capsys.readouterr().out == from_export
+    assert capsys.readouterr().out == from_export == on_copy
+    weights = made / "backbone" / "open_clip_model.safetensors"
+    weights.write_bytes(weights.read_bytes()[:-4] + bytes([1, 2, 3, 4]))
+    with pytest.raises(ConfigError, match="use the weights of the run"):
+        predict(made, images)
+    (made / "backbone" / "fingerprints").unlink()  # as in an export of 0.8
+    with pytest.raises(ConfigError, match=r"mini\.pt"):
+        predict(made, images)
     start = starting_model.read(starting_model.find(str(made), folder))
     assert (start.facts.run, start.facts.version) == ("named", 1), "a new run can start from an export"
 
