@@ -32,7 +32,12 @@ CERTAINTY = 0.9
 FIRST_SHARE = 0.25
 """A model promises nothing unless it can answer this share of the images."""
 
-Images = Annotated[int, Field(ge=0, le=10**8)]
+WIDEST_MARGIN = 80
+"""After the temperature. Beyond it the second probability is zero in float32, so flags cannot tell margins apart."""
+
+MOST_IMAGES = 10**8
+
+Images = Annotated[int, Field(ge=0, le=MOST_IMAGES)]
 Bins = dict[Annotated[int, Field(ge=-LAST_BIN, le=LAST_BIN)], Images]
 ErrorRate = Annotated[float, Field(gt=0, lt=1)]
 
@@ -43,11 +48,11 @@ def lower_edge(number: int) -> float:
 
 
 def added(histograms: Iterable[Bins]) -> Bins:
-    """The sum of histograms."""
+    """The sum of histograms. It is a valid one itself, whatever workers have sent."""
     total = Counter[int]()
     for bins in histograms:
         total.update(bins)
-    return dict(sorted(total.items()))
+    return {number: min(count, MOST_IMAGES) for number, count in sorted(total.items())}
 
 
 def count_from(bins: Bins, first: int) -> int:
@@ -114,15 +119,15 @@ class Margins(Frozen):
         """The images in this bin and above."""
         return count_from(self.right, first) + count_from(self.wrong, first)
 
-    def first_sure_bin(self, error_rate: float) -> int | None:
+    def first_sure_bin(self, error_rate: float, highest: int = LAST_BIN) -> int | None:
         """The lowest bin from which on these independent images prove the error rate; None if there is none.
 
         Thresholds are tested in a fixed order, from strict to lax, up to the first that fails. So the tests together
-        err no more often than one.
+        err no more often than one. highest: the strictest threshold that can be used.
         """
         enough = max(fewest_images(error_rate), FIRST_SHARE * self.answered())
         found = None
-        for first in sorted({*self.right, *self.wrong}, reverse=True):
+        for first in sorted({min(number, highest) for number in (*self.right, *self.wrong)}, reverse=True):
             if (answered := self.answered(first)) < enough:
                 continue
             if _chance_of_so_few(count_from(self.wrong, first), answered, error_rate) > 1 - CERTAINTY:
@@ -175,21 +180,31 @@ class PooledDoubt(Frozen):
 class Doubt(Frozen):
     """What a model needs for its probabilities and its flags.
 
-    temperature: divides the logits. unfamiliar_from: the least distance of an unfamiliar image.
+    temperature: divides the logits. calibrating: the validation images that have chosen it.
+    unfamiliar_from: the least distance of an unfamiliar image.
     error_rate: the one to keep. certifying: the answers that decide where the model can keep it, or any other.
+    left_out: the number of owners whose answers are not among these. No promise holds for their images.
     """
 
     temperature: float = Field(default=1.0, ge=TEMPERATURES[0], le=TEMPERATURES[-1])
+    calibrating: int = Field(default=0, ge=0, exclude_if=operator.not_)
     unfamiliar_from: float | None = Field(default=None, ge=0, exclude_if=lambda value: value is None)
     error_rate: ErrorRate | None = Field(default=None, exclude_if=operator.not_)
     certifying: Margins = Field(default=Margins(), exclude_if=lambda margins: not margins.answered())
+    left_out: int = Field(default=0, ge=0, exclude_if=operator.not_)
+
+    @property
+    def first_sure_bin(self) -> int | None:
+        """The lowest bin of a sure answer; None if there is none, or no error rate."""
+        highest = math.floor(BINS_PER_DOUBLING * math.log2(WIDEST_MARGIN * self.temperature))
+        return None if self.error_rate is None else self.certifying.first_sure_bin(self.error_rate, highest)
 
     @property
     def least_margin(self) -> float | None:
         """The least margin of a sure answer: infinite if the error rate cannot be kept, and None without a rate."""
         if self.error_rate is None:
             return None
-        first = self.certifying.first_sure_bin(self.error_rate)
+        first = self.first_sure_bin
         return math.inf if first is None else lower_edge(first)
 
     @property
@@ -222,5 +237,6 @@ class Reliability(Frozen):
     unfamiliar: Share | None = Field(description="share of these images that is flagged; null without that flag")
     error_rate: ErrorRate | None = Field(None, description="`evaluate.error_rate`")
     certifying: int = Field(0, description="number of independent images that certify the error rate")
+    left_out: tuple[Name, ...] = Field((), description="clients that have sent nothing to certify it")
     no_promise: str = Field("", description="why the model is unsure of every image")
     answers: Mapping[Name, Answered] = Field({}, description="with an error rate: per client, on its test images")

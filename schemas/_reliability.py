@@ -23,9 +23,11 @@ class ReportedDoubt:
         validation = Confidence.total([sums.validation for sums in self._sums])
         return Doubt(
             temperature=1.0 if spec.get("thresholds") else validation.temperature(),  # thresholds are chosen without it
+            calibrating=0 if spec.get("thresholds") else validation.images,
             unfamiliar_from=None if self._first_unfamiliar is None else _doubt.lower_edge(self._first_unfamiliar),
             error_rate=spec.get("error_rate"),
             certifying=Margins.total([sums.certifying for sums in self._sums]),
+            left_out=len(self._left_out),
         )
 
     def for_report(self) -> Reliability | None:
@@ -42,6 +44,7 @@ class ReportedDoubt:
             unfamiliar=self._unfamiliar_share(),
             error_rate=doubt.error_rate,
             certifying=doubt.certifying.answered(),
+            left_out=self._left_out,
             no_promise=doubt.why_no_promise,
             answers=self._answers(doubt),
         )
@@ -55,7 +58,7 @@ class ReportedDoubt:
     def _answers(self, doubt: Doubt) -> dict[str, Answered]:
         if doubt.error_rate is None:
             return {}
-        first = doubt.certifying.first_sure_bin(doubt.error_rate)
+        first = doubt.first_sure_bin
         first = _doubt.LAST_BIN + 1 if first is None else first
         return {
             owner: Answered(images=m.answered(), answered=m.answered(first), wrong=_doubt.count_from(m.wrong, first))
@@ -70,6 +73,12 @@ class ReportedDoubt:
     def _margins(self) -> dict[str, Margins]:
         reported = self.evaluations.reported(self.version, "margins")
         return {owner: Margins.model_validate(margins) for owner, margins in sorted(reported.items())}
+
+    @cached_property
+    def _left_out(self) -> tuple[str, ...]:
+        """The clients that are absent or withhold their margins, if an error rate is asked for."""
+        asked = self.evaluations.clients if self.evaluations.spec.get("error_rate") else {}
+        return tuple(sorted(asked.keys() - self._margins.keys()))
 
     @cached_property
     def _first_unfamiliar(self) -> int | None:

@@ -13,6 +13,7 @@ from quorate.orchestrator.engine.protected_rounds import ProtectedRounds
 from quorate.orchestrator.engine.run_state import RunState
 from quorate.orchestrator.engine.stacks import Stacks
 from quorate.orchestrator.engine.update_checks import (
+    _impossible_doubt,
     above_max_norm,
     admit,
     implausible,
@@ -147,6 +148,7 @@ class Admission:
     def _take_evaluation(self, task: OpenTask, result: ClientResult, at: float) -> None:
         run = self.commits.run
         problem = unusable_personal_model(result, task, run) or unusable_own_model(result, task, run)
+        problem = problem or _impossible_doubt(result, task, self.state.commit.descriptions)
         if problem := implausible(result) or problem:
             self._record_loss(task, result.client, at, problem)
             return

@@ -4,14 +4,14 @@ Cheap checks come first: size before reading, hash before parsing, names and sha
 the reasons that depend on the run: too stale, counted already, moved to another group, implausible for the method.
 """
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 
 import torch
 
 from quorate.infra.blobs import BlobStore
 from quorate.orchestrator.storage import keys, personal_models
 from quorate.schemas.errors import BlobCorrupt, BlobMissing, CodecError
-from quorate.schemas.messages import OWN, BlobRef, ClientResult, Rejected
+from quorate.schemas.messages import OWN, BlobRef, ClientResult, Description, Rejected
 from quorate.schemas.run_records import OpenTask
 from quorate.workers.pipeline import Codec, open_update
 from quorate.workers.tensors import Tensors, is_finite, norm, size
@@ -78,6 +78,18 @@ def implausible(result: ClientResult) -> str:
         return f"{wrong[0]} is not between 0 and 1"
     images = {p.total for p in (result.predictions, result.zero_shot_predictions, result.personal_predictions) if p}
     return "the predictions are not one for each test image" if images - {result.metrics.get("examples")} else ""
+
+
+def _impossible_doubt(result: ClientResult, task: OpenTask, descriptions: Iterable[Description]) -> str:
+    """Why the sums that calibrate and certify a model cannot be true; empty if they can."""
+    if result.margins and result.margins.answered() != result.metrics.get("examples"):
+        return "the margins are not one for each test image"
+    if (sums := result.doubt) is None:
+        return ""
+    described = [d.clients[c] for d in descriptions if d.site == task.site for c in task.clients if c in d.clients]
+    counted = max(sums.validation.images, sums.certifying.answered(), sum(sums.distances.values()))
+    most = 2 * sum(split.val for split in described)  # a site that cannot record its split may find new images
+    return "the sums are of more validation images than the clients have" if counted > most else ""
 
 
 def unusable_personal_model(result: ClientResult, task: OpenTask, run: str) -> str:

@@ -35,6 +35,9 @@ def _objective(plan: Plan) -> Iterator[str]:
         yield f"objective {e.objective} has a loss of its own; leave out method.params.loss"
     if e.evaluate.error_rate and not plan.method._is_calibrated(e.objective):
         yield "evaluate.error_rate needs one class per image and one model for all clients; use method logistic"
+    if e.evaluate.error_rate and not e.sites and (e.privacy or not e.evaluate.per_class):
+        cause = "privacy" if e.privacy else "evaluate.per_class: false"
+        yield f"evaluate.error_rate needs counts that owners do not send with {cause}; leave out one of the two"
 
 
 def _updates(plan: Plan) -> Iterator[str]:

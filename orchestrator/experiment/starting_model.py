@@ -113,7 +113,7 @@ def with_model(state: State, adapter: Adapter, agreed: Setting, method: Method) 
 
     agreed: classes, backbone and seed of the new run. Raises ConfigError if the adapter does not fit them.
     """
-    if problem := _mismatch(adapter, agreed, method):
+    if problem := _mismatch(adapter, agreed, method) or _uncertifiable(adapter, agreed.experiment):
         raise ConfigError(f"start_from: the model of run {adapter.facts.run} {problem}")
     if _drops_inner_blocks(adapter, agreed.experiment, method):
         adapter = of_group(adapter, VISITORS)
@@ -230,6 +230,16 @@ def _mismatch(adapter: Adapter, agreed: Setting, method: Method) -> str:
     if method.traits.seeded and facts.seed != agreed.experiment.seed:
         return f"only means something with its seed, {facts.seed}"
     return ""
+
+
+def _uncertifiable(adapter: Adapter, experiment: Experiment) -> str:
+    """Why no error rate can be promised for a model that starts from this one, as the end of a sentence."""
+    if not experiment.evaluate.error_rate or (adapter.facts.doubt and adapter.facts.doubt.error_rate):
+        return ""
+    return (
+        "has no error rate, so the images that would certify one may have chosen that model; "
+        "leave out start_from or evaluate.error_rate"
+    )
 
 
 def _model_for(group: str, earlier: dict[str, Tensors]) -> Tensors:

@@ -20,19 +20,21 @@ ONLY_AT_HOME = (
 )
 
 
-def section(facts: AdapterFacts) -> Iterator[str]:
-    """Nothing for a model without classes."""
+def section(facts: AdapterFacts, rate_of_run: float | None = None) -> Iterator[str]:
+    """Nothing for a model without classes. rate_of_run: the error rate that the sections above are about."""
     if not facts.classes:
         return
     doubt = facts.doubt or Doubt()
     points = (_probabilities(facts), NO_FLAG if doubt.unfamiliar_from is None else HAS_FLAG, _promise(doubt))
     yield "## Limits of this model"
     yield "\n".join(f"- {point}" for point in points)
+    if rate_of_run and rate_of_run != doubt.error_rate:
+        yield f"The error rate of {100 * rate_of_run:g} % above and its figures belong to the run, not to this export."
     yield ONLY_AT_HOME
 
 
 def _probabilities(facts: AdapterFacts) -> str:
-    if facts.doubt is None or facts.thresholds:
+    if facts.doubt is None or not (facts.doubt.calibrating or facts.client):
         return "Its probabilities are not calibrated."
     if facts.client:
         return "Its probabilities are calibrated on its owner's images. The calibration above is the joint model's."
@@ -44,8 +46,10 @@ def _promise(doubt: Doubt) -> str:
         return "It promises no error rate, and is never `unsure`."
     if doubt.why_no_promise:
         return f"It is `unsure` of every image: {doubt.why_no_promise}."
+    owners = f"all owners except {doubt.left_out:,} that sent no counts" if doubt.left_out else "all owners"
     return (
         f"It is `unsure` where it cannot keep an error rate of {100 * doubt.error_rate:g} %. That rate holds with "
-        f"{100 * CERTAINTY:g} % certainty over all owners together, by {doubt.certifying.answered():,} independent "
-        "images that did not choose the model. It need not hold for each owner or each class."
+        f"{100 * CERTAINTY:g} % certainty for the images of {owners}, taken together. It rests on "
+        f"{doubt.certifying.answered():,} images that did not choose the model, one of each patient or other group, so "
+        "all groups weigh the same. It need not hold for each owner or each class."
     )

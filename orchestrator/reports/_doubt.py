@@ -3,7 +3,7 @@
 import math
 from collections.abc import Iterator
 
-from quorate.orchestrator.formatting import percent
+from quorate.orchestrator.formatting import listed, percent
 from quorate.orchestrator.reports._tables import Row, Rows
 from quorate.schemas._doubt import CERTAINTY, Answered, Reliability
 
@@ -37,9 +37,10 @@ def sentences(found: Reliability) -> Iterator[str]:
     else:
         total = _total(found)
         share = f", and answers {percent(total.answered / total.images)} of the test images" if total.images else ""
+        others = f", nor for owners that sent no counts: {listed(found.left_out)}" if found.left_out else ""
         yield (
             f"the model keeps an error rate of {rate} with {100 * CERTAINTY:g} % certainty{share}; "
-            "that promise does not hold at a new site"
+            f"that promise does not hold at a new site{others}"
         )
 
 

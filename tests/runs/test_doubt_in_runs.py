@@ -63,13 +63,13 @@ def result():
 
 def owners_of(result):
     asked = read(result.folder / "experiment.yaml", None, {})
-    return asked, read_owners(asked.data, seed=asked.seed, cache=Path("cache")).clients
+    return asked, read_owners(asked.data, seed=asked.seed, cache=Path("cache"))
 
 
 def test_the_report_has_what_the_model_says_about_the_test_images(result):
     found, confidences, flagged = result.details.reliability, [], []
     assert found.temperature > 1.2
-    for name, owner in owners_of(result)[1].items():
+    for name, owner in owners_of(result)[1].clients.items():
         files = [owner.images.paths[i] for i in owner.parts.test]
         answers = result.answers(files)
         sure = [a["class"] != file.parent.name for a, file in zip(answers, files, strict=True) if not a["unsure"]]
@@ -95,20 +95,59 @@ def test_no_image_both_chooses_and_certifies(monkeypatch):
     monkeypatch.setattr(Logistic, "train", lambda self, c: seen.update({c.name: len(c.val)}) or train(self, c))
     result = run()
     asked, owners = owners_of(result)
-    for name, owner in owners.items():
-        choosing, certifying = choosing_places(owner, asked).tolist(), certifying_places(owner).tolist()
+    for name, owner in owners.clients.items():
+        choosing, certifying = choosing_places(owner, owners, asked).tolist(), certifying_places(owner, owners).tolist()
         assert sorted(choosing + certifying) == list(range(60)) and 15 < seen[name] == len(choosing) < 45
     assert result.details.reliability.certifying == 120 - sum(seen.values())
 
 
-def test_a_patient_is_in_one_half_and_certifies_with_one_image(result):
+def with_patients(owners, patient_of):
+    """patient_of: the number of the patient, by an owner and the place of an image."""
+
+    def changed(owner):
+        groups = tuple(f"patient {patient_of(owner, i)}" for i in range(len(owner.images)))
+        return replace(owner, images=replace(owner.images, groups=groups))
+
+    return replace(owners, clients={name: changed(owner) for name, owner in owners.clients.items()})
+
+
+def patients_in_halves(owners, asked):
+    """The patient of each image that chooses, and of each that certifies."""
+    halves = [], []
+    for owner in owners.clients.values():
+        both = choosing_places(owner, owners, asked), certifying_places(owner, owners)
+        for half, places in zip(halves, both, strict=True):
+            half += [owner.images.groups[owner.parts.val[place]] for place in places]
+    return halves
+
+
+def test_a_patient_is_in_one_half_at_all_owners_and_certifies_with_one_image(result):
     asked, owners = owners_of(result)
-    groups = tuple(f"patient {i // 20}" for i in range(300))
-    owner = replace(owners["a-0"], images=replace(owners["a-0"].images, groups=groups))
-    halves = (choosing_places(owner, asked), certifying_places(owner))
-    choosing, certifying = ([groups[owner.parts.val[place]] for place in half] for half in halves)
-    assert sorted([*set(choosing), *certifying]) == sorted({groups[i] for i in owner.parts.val})
-    assert len(certifying) > 2
+    owners = with_patients(owners, lambda owner, i: list(owner.parts.val).index(i) % 20 if i in owner.parts.val else -1)
+    choosing, certifying = patients_in_halves(owners, asked)
+    assert sorted([*set(choosing), *certifying]) == sorted(f"patient {n}" for n in range(20)) and len(certifying) > 4
+    fewer = replace(owners, clients={"b-0": owners.clients["b-0"].without(owners.clients["b-0"].parts.val[:40])})
+    assert set(patients_in_halves(fewer, asked)[1]) == set(certifying)
+
+
+def test_a_patient_with_a_training_image_certifies_nothing(result):
+    asked, owners = owners_of(result)
+    choosing, certifying = patients_in_halves(with_patients(owners, lambda _, i: i // 20), asked)
+    assert 0 < len(choosing) < 120 and not certifying
+
+
+def test_a_model_that_all_validation_images_chose_is_no_start_for_a_promise(result):
+    plain = run(name="plain", rounds=ROUNDS | {"versions": 1}, evaluate={})
+    again = {"rounds": ROUNDS | {"versions": 0}, "evaluate": {"error_rate": 0.1}}
+    with pytest.raises(ConfigError, match="may have chosen that model"):
+        run(start_from=str(plain.folder), **again)
+    later = run(name="later", start_from=str(result.folder), **again)
+    assert later.details.reliability.answers == result.details.reliability.answers
+
+
+def test_a_simulation_that_cannot_certify_does_not_begin():
+    with pytest.raises(ConfigError, match=r"do not send with evaluate\.per_class: false"):
+        run(evaluate={"error_rate": 0.1, "per_class": False})
 
 
 def test_another_rate_needs_no_new_run(result):
@@ -170,6 +209,7 @@ def sums_of(outcome):
 def test_a_policy_keeps_the_sums_at_the_site(tmp_path, policy):
     outcome = Federation(tmp_path, policy=policy).run(method={"name": "logistic"}, evaluate={"error_rate": 0.5})
     assert sums_of(outcome) == {"south"} and list(outcome.report.reliability.answers) == ["south"]
+    assert outcome.report.reliability.left_out == ("north",)
 
 
 def test_with_privacy_the_sums_stay_at_the_site_and_calibrate_its_copy(tmp_path, monkeypatch):

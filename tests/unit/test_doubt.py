@@ -10,9 +10,16 @@ from scipy.stats import binom
 from torch.nn import functional
 
 from benchmarks.photos.doubt import membership
+from quorate.orchestrator.engine.update_checks import _impossible_doubt
+from quorate.orchestrator.export import _card_limits
+from quorate.orchestrator.reports._doubt import sentences
 from quorate.schemas import _doubt
-from quorate.schemas._doubt import Confidence, Doubt, Margins
-from quorate.schemas.messages import ClientResult, Manifest, to_loop
+from quorate.schemas._doubt import Confidence, Doubt, Margins, PooledDoubt
+from quorate.schemas._reliability import ReportedDoubt
+from quorate.schemas.adapter import AdapterFacts
+from quorate.schemas.evaluations import Evaluations
+from quorate.schemas.messages import ClientResult, Description, Manifest, Split, to_loop
+from quorate.schemas.run_records import Event, OpenTask
 from quorate.workers.execution._doubt_sums import _bins, _margins
 from quorate.workers.execution.evaluation import Scored
 from quorate.workers.inference._familiar import distance_of, outline
@@ -78,6 +85,69 @@ def test_the_flag_agrees_with_the_counts_at_any_temperature(temperature):
     flags = Flags(Doubt(temperature=temperature, error_rate=0.05, certifying=counted), None)
     sure = ~flags(logits, (logits / temperature).softmax(dim=1))["unsure"]
     assert 0 < int(sure.sum()) == counted.answered(counted.first_sure_bin(0.05)) < 2000
+
+
+def test_a_model_with_huge_logits_answers_what_its_report_says():
+    logits = torch.tensor([[300.0, 0.0], [150.0, 0.0], [2.0, 0.0]]).repeat(60, 1)
+    y = torch.tensor([0, 0, 1]).repeat(60)
+    doubt = Doubt(error_rate=0.05, certifying=_margins([Scored(logits, y)]))
+    assert Flags(doubt, None)(logits, logits.softmax(dim=1))["unsure"].tolist() == y.bool().tolist()
+    assert doubt.certifying.answered(doubt.first_sure_bin) == 120
+    assert Flags(doubt, None)(logits, torch.full((1, 2), math.nan))["unsure"].all()
+
+
+def sums(images, certifying):
+    counted = confidence(*honest(images))
+    return PooledDoubt(validation=counted, test=counted, certifying=Margins(right={16: certifying}))
+
+
+def reported(**facts):
+    """Of a run with an error rate and the clients a and b. facts: by the clients that have evaluated it."""
+    events = [
+        ("started", None, {"experiment": {"evaluate": {"error_rate": 0.05}}}),
+        ("described", None, {"clients": {"a": {}, "b": {}}, "held_out": []}),
+        *(("evaluated", client, own) for client, own in facts.items()),
+    ]
+    return ReportedDoubt(
+        Evaluations(Event(event=e, at=0, wall=0, version=0, client=c, facts=f) for e, c, f in events), 0
+    )
+
+
+def limits(doubt, rate_of_run=None):
+    return " ".join(_card_limits.section(AdapterFacts.model_construct(classes=("x", "y"), doubt=doubt), rate_of_run))
+
+
+def test_a_promise_names_the_owners_that_it_leaves_out():
+    own = {"doubt": sums(100, 50).model_dump(), "margins": {"right": {16: 9}}}
+    one, both = reported(a=own, b={}), reported(a=own, b=own)
+    assert list(sentences(one.for_report()))[-1].endswith("nor for owners that sent no counts: b")
+    assert "all owners except 1 that sent no counts" in limits(one.for_model())
+    assert "no counts" not in limits(both.for_model()) + "".join(sentences(both.for_report()))
+
+
+def test_a_card_claims_neither_a_calibration_nor_a_rate_that_the_model_lacks():
+    assert "are not calibrated" in limits(reported().for_model())
+    doubt = reported(a={"doubt": sums(100, 50).model_dump()}).for_model()
+    assert "are calibrated" in limits(doubt) and "belong to the run" not in limits(doubt, 0.05)
+    assert "The error rate of 10 % above and its figures belong to the run" in limits(doubt, 0.1)
+
+
+def test_a_worker_cannot_certify_with_more_images_than_it_has():
+    task = OpenTask(task_id="t", kind="evaluate", base=0, clients=("a",), asked_at=0)
+    described = [Description.model_construct(clients={"a": Split(val=100), "b": Split(val=10**6)})]
+
+    def problem(**facts):
+        return _impossible_doubt(ClientResult(client="a", metrics={"examples": 9}, **facts), task, described)
+
+    assert not problem(doubt=sums(100, 50), margins=Margins(right={0: 9}))
+    assert "more validation images" in problem(doubt=sums(100, 1000))
+    assert "not one for each test image" in problem(margins=Margins(right={0: 10}))
+
+
+def test_the_largest_sums_leave_an_adapter_readable():
+    own = {"doubt": sums(100, _doubt.MOST_IMAGES).model_dump()}
+    doubt = reported(a=own, b=own).for_model()
+    assert Doubt.model_validate_json(doubt.model_dump_json()) == doubt
 
 
 def features(images, seed, centre=0):

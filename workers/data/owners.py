@@ -14,6 +14,7 @@ from quorate.schemas.experiment import Data
 from quorate.schemas.names import matching_name
 from quorate.schemas.objective import IN_WORDS, Objective
 from quorate.schemas.validation_errors import suggestion
+from quorate.workers.data._validation_units import ValidationUnits, validation_units
 from quorate.workers.data.group_partition import partition_groups
 from quorate.workers.data.group_split import kept_together, units_of
 from quorate.workers.data.image_contents import with_contents
@@ -88,6 +89,11 @@ class Owners:
         counts = Counter(group for groups in tested.values() for group in groups if group)
         most = {name: max((counts[group] for group in groups), default=1) for name, groups in tested.items()}
         return {name: count for name, count in most.items() if count > 1}
+
+    @cached_property
+    def _validation_units(self) -> ValidationUnits:
+        """Found once for all tasks of a run."""
+        return validation_units({name: (owner.images, owner.parts) for name, owner in self.clients.items()})
 
     def check_objective(self, wanted: Objective) -> None:
         """Raises ConfigError if the images do not have what a run wants to learn."""

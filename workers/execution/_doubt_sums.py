@@ -8,26 +8,27 @@ import torch
 from quorate.schemas._doubt import BINS_PER_DOUBLING, LAST_BIN, Bins, Margins, PooledDoubt
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.messages import ClientResult
+from quorate.workers.data.owners import Owners
 from quorate.workers.execution._certifying import certifying_places
 from quorate.workers.execution.evaluation import Evaluation, Scored
 from quorate.workers.inference._temperature import confidence
 
 
 def with_doubt(
-    results: Mapping[str, ClientResult], clients: Mapping[str, Evaluation], experiment: Experiment
+    results: Mapping[str, ClientResult], clients: Mapping[str, Evaluation], owners: Owners, experiment: Experiment
 ) -> dict[str, ClientResult]:
     """The results of these clients with their sums. The first one gets those that are added up over the task."""
     changed = {}
     for client, found in clients.items():
-        doubt = None if changed else _pooled(list(clients.values()), experiment)
+        doubt = None if changed else _pooled(list(clients.values()), owners, experiment)
         own = _margins([found.test]) if experiment.evaluate.error_rate else None
         changed[client] = results[client].model_copy(update={"doubt": doubt, "margins": own})
     return changed
 
 
-def _pooled(clients: Sequence[Evaluation], experiment: Experiment) -> PooledDoubt:
+def _pooled(clients: Sequence[Evaluation], owners: Owners, experiment: Experiment) -> PooledDoubt:
     val, test = [c.val for c in clients], [c.test for c in clients]
-    certifying = [c.val._take(certifying_places(c.owner)) for c in clients if experiment.evaluate.error_rate]
+    certifying = [c.val._take(certifying_places(c.owner, owners)) for c in clients if experiment.evaluate.error_rate]
     return PooledDoubt(
         validation=confidence(*_joined(val)),
         test=confidence(*_joined(test)),

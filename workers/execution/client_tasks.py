@@ -141,7 +141,7 @@ class ClientTask:
             if first := next(iter(clients), None):
                 results[first] = pooled(results[first], list(clients.values()), self.setting.experiment.evaluate)
             if self.method._is_calibrated(self.setting.experiment.objective):
-                results |= with_doubt(results, clients, self.setting.experiment)
+                results |= with_doubt(results, clients, self._owners, self.setting.experiment)
             self._compare(clients, results)
             if self._may_be_last:
                 CopySearch.of(self.task, self.setting, self.method, self.resources).add_to(results, evaluated)
@@ -200,7 +200,8 @@ class ClientTask:
 
     def _parts_in_training(self, owner: Owner) -> Parts:
         """Without the validation images that certify an error rate."""
-        return replace(owner.parts, val=owner.parts.val[choosing_places(owner, self.setting.experiment).numpy()])
+        places = choosing_places(owner, self._owners, self.setting.experiment)
+        return replace(owner.parts, val=owner.parts.val[places.numpy()])
 
     def _examples(self, owner: Owner) -> tuple[Examples, int]:
         """The owner's examples in the form that the method needs, and how many images had to be encoded for them."""
@@ -282,7 +283,7 @@ class ClientTask:
             zero_shot = OnEmbedding(Cosine(self.setting.texts, self.setting.scale), self.setting.dim)
             before = self._score(zero_shot, features, owner.parts.test)
         train = examples.y[torch.from_numpy(owner.parts.train)]
-        choosing = choosing_places(owner, self.setting.experiment)
+        choosing = choosing_places(owner, self._owners, self.setting.experiment)
         found = Evaluation(owner, train, val, test, before, earlier, choosing)
         counted = self.setting.experiment.evaluate.per_class
         result = ClientResult(

@@ -34,5 +34,5 @@ class Flags(nn.Module):
             flags["unfamiliar"] = (self.distance(x) >= self.unfamiliar_from) | self.distance.is_blank(x)
         if self.closest is not None:
             first, second = probabilities.topk(2, dim=1).values.unbind(dim=1)
-            flags["unsure"] = second >= self.closest * first
+            flags["unsure"] = ~(second < self.closest * first)  # also if they are not numbers
         return flags
