@@ -1,5 +1,5 @@
 # A coordinator for sites on other machines: TLS on one public port, and a service that owns submitted runs
-# (docs/deploy.md). Set PUBLIC in .env, then:
+# (docs/containers.md). Set PUBLIC in .env, then:
 # docker compose -f compose.yaml -f compose.signed.yaml -f compose.public.yaml up --detach
 x-sites: &public ${PUBLIC:?is not set. Add PUBLIC=HOST:PORT, as sites see this machine, to .env}
 
@@ -9,7 +9,7 @@ services:
     command: [quorate, gateway, --public, *public, --listen, "0.0.0.0:8443"]
     environment:
       QUORATE_BLOBS: http://minio:9000/quorate
-      QUORATE_S3_ACCESS_KEY: ${S3_ACCESS_KEY:-quorate} # only to warn of the default; it gets no secret
+      QUORATE_S3_ACCESS_KEY: ${S3_ACCESS_KEY:-} # only to warn of one that is known; it gets no secret
     ports: ["${PUBLIC_LISTEN:-443}:8443"]
     depends_on:
       minio: {condition: service_healthy, restart: true} # HAProxy looks up addresses only when it starts
@@ -30,10 +30,12 @@ services:
       gateway: {condition: service_healthy}
     restart: unless-stopped
 
-  # Sites do the work.
-  worker:
+  # Sites do the work, on their own images, and runs are submitted.
+  worker: &unused
     deploy:
       replicas: 0
+  init: *unused
+  results: *unused
 
 volumes:
   submitted:

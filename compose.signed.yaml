@@ -22,9 +22,10 @@ services:
     environment:
       QUORATE_BUS: redis://redis:6379/0
       QUORATE_STATE: redis://redis:6379/1
-      QUORATE_REDIS_PASSWORD: ${REDIS_PASSWORD}
+      QUORATE_REDIS_PASSWORD_FILE: /secrets/redis/password
+      QUORATE_REDIS_PASSWORD: ${REDIS_PASSWORD:-}
       QUORATE_KEYS: /keys
-    volumes: ["keys:/keys"]
+    volumes: ["keys:/keys", "redis-secret:/secrets/redis:ro"]
     depends_on:
       volumes: {condition: service_completed_successfully}
       redis: {condition: service_healthy, restart: true}

@@ -1,4 +1,4 @@
-# One site in a container (docs/deploy.md). It opens no port. Put the invitation into the folder SITE as
+# One site in a container (docs/containers.md). It opens no port. Put the invitation into the folder SITE as
 # site.invitation, then: IMAGES=/path/to/images SITE_USER=$(id -u):$(id -g) docker compose -f compose.site.yaml up --detach
 name: quorate-site
 
@@ -19,7 +19,10 @@ services:
       QUORATE_CACHE: /site/cache
       HF_HOME: /site/cache/huggingface
       TORCH_HOME: /site/cache/torch
-      QUORATE_PROXY: ${QUORATE_PROXY:-}
+      QUORATE_PROXY: ${QUORATE_PROXY:-} # for the coordinator
+      HTTPS_PROXY: # this and the next two are for the download of a model; they stay unset unless the host sets them
+      HF_ENDPOINT:
+      HF_HUB_OFFLINE:
     volumes:
       - {type: bind, source: "${SITE:-./site}", target: /site}
       - {type: bind, source: "${IMAGES:?is not set. It is the folder of the images}", target: /images, read_only: true}

@@ -1,9 +1,10 @@
-# The whole system on one machine: `make env`, then `docker compose up`. More workers: `--scale worker=5`.
+# The whole system on one machine. `docker compose up` runs the demo, and `DATA=/path/to/images docker compose up`
+# trains on your own folder. The result lands in results/. More workers: `--scale worker=5`.
 # GPUs for the workers: `-f compose.yaml -f compose.gpu.yaml`. Signatures: compose.signed.yaml.
-# A coordinator for sites: compose.public.yaml. A site: compose.site.yaml. See docs/deploy.md.
+# A coordinator for sites: compose.public.yaml. A site: compose.site.yaml. See docs/containers.md.
 name: quorate
 
-# Every container: no root, no capability, nothing to write on but /tmp and its volumes.
+# Every container: no root, no capability, nothing to write on but /tmp and its volumes. `results` has one exception.
 x-hardened: &hardened
   user: "10001:10001"
   read_only: true
@@ -16,16 +17,63 @@ x-hardened: &hardened
 # tag to different images in turn, and Compose would take running workers for outdated.
 x-quorate: &quorate
   <<: *hardened
-  image: &image ${QUORATE_IMAGE:-quorate:local}
+  image: ${QUORATE_IMAGE:-quorate:local}
   pull_policy: never
 
 # One broker for all, Flower included: transport options that differ would redeliver running tasks.
 x-broker: &broker
   QUORATE_BUS: redis://redis:6379/0
   QUORATE_STATE: redis://redis:6379/1
-  QUORATE_REDIS_PASSWORD: &redis-password ${REDIS_PASSWORD:?is not set. Run `make env` first}
+  QUORATE_REDIS_PASSWORD_FILE: /secrets/redis/password
+  QUORATE_REDIS_PASSWORD: &redis-password ${REDIS_PASSWORD:-}
+
+# How a published model is downloaded. Variables that the host has not set stay unset.
+x-download: &download
+  HTTPS_PROXY:
+  HF_ENDPOINT:
+  HF_HUB_OFFLINE:
+
+# The user's images. Docker refuses a folder that does not exist.
+x-data: &data {type: bind, source: "${DATA:-./experiments}", target: /data, read_only: true}
 
 services:
+  # Makes random secrets at the first start, and keeps them. Each has a volume of its own, which only the services that
+  # need it mount. A value from .env replaces the kept one. Services also get that value as a variable, so that Compose
+  # restarts them when it changes.
+  secrets:
+    <<: *quorate
+    environment:
+      REDIS_PASSWORD: *redis-password
+      S3_ACCESS_KEY: &s3-access-key ${S3_ACCESS_KEY:-}
+      S3_PASSWORD: &s3-password ${S3_PASSWORD:-}
+      FLOWER_PASSWORD: &flower-password ${FLOWER_PASSWORD:-}
+      GRAFANA_PASSWORD: ${GRAFANA_PASSWORD:-}
+    command:
+      - sh
+      - -c
+      - |
+        set -e
+        test -w /secrets/redis || { echo "The image is older than compose.yaml. Run: docker compose up --build"; exit 2; }
+        keep() { # keep FILE GIVEN_VALUE RANDOM_BYTES
+          if [ -z "$$2" ] && [ -s "/secrets/$$1" ]; then return; fi
+          value=$${2:-$$(python -c "import secrets; print(secrets.token_hex($$3))")}
+          printf %s "$$value" >"/secrets/$$1.new"
+          mv "/secrets/$$1.new" "/secrets/$$1"
+        }
+        keep redis/password "$$REDIS_PASSWORD" 24
+        keep s3/access-key "$$S3_ACCESS_KEY" 10
+        keep s3/password "$$S3_PASSWORD" 24
+        keep flower/password "$$FLOWER_PASSWORD" 12
+        keep grafana/password "$$GRAFANA_PASSWORD" 12
+    network_mode: none
+    volumes:
+      - redis-secret:/secrets/redis
+      - s3-secret:/secrets/s3
+      - flower-secret:/secrets/flower
+      - grafana-secret:/secrets/grafana
+    depends_on:
+      volumes: {condition: service_completed_successfully}
+
   redis:
     <<: *hardened
     image: ${VALKEY_IMAGE:-valkey/valkey:9.1.4-alpine}
@@ -43,7 +91,7 @@ services:
         umask 077
         touch /data/users.acl
         sed '/^user default /d' /data/users.acl >/data/users.new
-        echo "user default on #$$(printf %s "$$REDISCLI_AUTH" | sha256sum | cut -c-64) ~* &* +@all" >>/data/users.new
+        echo "user default on #$$(sha256sum </secrets/redis/password | cut -c-64) ~* &* +@all" >>/data/users.new
         mv /data/users.new /data/users.acl
         exec valkey-server - <<END
         aclfile /data/users.acl
@@ -54,9 +102,11 @@ services:
         maxmemory 1gb
         maxmemory-policy noeviction
         END
-    volumes: ["redis:/data"]
+    volumes: ["redis:/data", "redis-secret:/secrets/redis:ro"]
+    depends_on:
+      secrets: {condition: service_completed_successfully}
     healthcheck:
-      test: [CMD-SHELL, "valkey-cli ping | grep -q PONG"]
+      test: [CMD-SHELL, 'REDISCLI_AUTH="$$(cat /secrets/redis/password)" valkey-cli ping | grep -q PONG']
       interval: 2s
       timeout: 3s
       retries: 30
@@ -69,14 +119,17 @@ services:
     image: ${S3_IMAGE:-pgsty/silo:RELEASE.2026-11-12T00-00-00Z@sha256:c20d112390b9a9ce8c11b8af95ad35bcaa62f4759663c09c936cd8d2b511f329}
     command: [server, /data, --console-address, ":9001"]
     environment:
-      MINIO_ROOT_USER: &s3-access-key ${S3_ACCESS_KEY:-quorate} # `make env` adds a random one to an older .env
-      MINIO_ROOT_PASSWORD: &s3-password ${S3_PASSWORD:?is not set. Run `make env` first}
+      MINIO_ROOT_USER_FILE: /secrets/s3/access-key
+      MINIO_ROOT_USER: *s3-access-key
+      MINIO_ROOT_PASSWORD_FILE: /secrets/s3/password
+      MINIO_ROOT_PASSWORD: *s3-password
     volumes:
       # Its image would hand the volume to root; `volumes` has given it to our user.
       - {type: volume, source: blobs, target: /data, volume: {nocopy: true}}
+      - s3-secret:/secrets/s3:ro
     ports: ["127.0.0.1:${S3_CONSOLE_PORT:-9001}:9001"]
     depends_on:
-      volumes: {condition: service_completed_successfully}
+      secrets: {condition: service_completed_successfully}
     healthcheck: # says ready before S3 answers: the orchestrator waits for the rest
       test: [CMD, silo, healthcheck, ready]
       interval: 2s
@@ -86,8 +139,7 @@ services:
 
   # A new volume takes its owner from the image that mounts it first: ours.
   volumes:
-    <<: *hardened
-    image: *image
+    <<: *quorate
     build:
       context: .
       dockerfile: infra/deploy/Dockerfile
@@ -98,16 +150,36 @@ services:
     network_mode: none
     volumes: ["blobs:/blobs"]
 
+  # With DATA and without EXPERIMENT: writes the experiment as `quorate init` does, and downloads its model.
+  init:
+    <<: *quorate
+    command:
+      - python
+      - -m
+      - quorate.orchestrator.cli._containers
+      - prepare
+      - /data
+      - /proposed/experiment.yaml
+      - --host-folder=${DATA:-}
+      - --unless=${EXPERIMENT:-}
+      - --options=${INIT_OPTIONS:-}
+    environment: *download
+    volumes: ["cache:/cache", "proposed:/proposed", *data]
+    depends_on:
+      volumes: {condition: service_completed_successfully}
+
   # Holds no storage credentials: a task brings a grant for each blob it may read or write.
   worker:
     <<: *quorate
     command: [quorate, worker, --pool]
-    environment: *broker
+    environment:
+      <<: [*broker, *download]
     stop_grace_period: 25s # more than the 5 s in which a running task may finish, and the time to leave
     volumes:
       - cache:/cache # features and weights, once for all workers
       - ./experiments:/app/experiments:ro
-      - ${DATA:-./experiments}:/data:ro
+      - *data
+      - redis-secret:/secrets/redis:ro
     depends_on:
       volumes: {condition: service_completed_successfully}
       redis: {condition: service_healthy}
@@ -136,14 +208,22 @@ services:
       retries: 24
     restart: unless-stopped
 
-  # Runs one experiment to its end and leaves. Never sees data, never loads a backbone.
+  # Runs one experiment to its end and leaves. Never sees data, never loads a backbone. While it runs it holds a lock,
+  # for which `results` waits.
   orchestrator:
     <<: *quorate
-    command: [quorate, run, "${EXPERIMENT:-experiments/demo.yaml}"]
+    command:
+      - sh
+      - -c
+      - exec flock --no-fork /app/runs quorate run "$${1:-experiments/demo.yaml}"
+      - sh
+      - ${EXPERIMENT:-${DATA:+/proposed/experiment.yaml}}
     environment:
       <<: *broker
       QUORATE_BLOBS: http://minio:9000/quorate
+      QUORATE_S3_ACCESS_KEY_FILE: /secrets/s3/access-key
       QUORATE_S3_ACCESS_KEY: *s3-access-key
+      QUORATE_S3_SECRET_KEY_FILE: /secrets/s3/password
       QUORATE_S3_SECRET_KEY: *s3-password
       QUORATE_METRICS: "0.0.0.0:9464" # for the profile `metrics`; not published
       QUORATE_KEY_HOLDER: ${KEY_HOLDER:-http://key-holder:7460}
@@ -151,18 +231,56 @@ services:
     volumes:
       - runs:/app/runs
       - ./experiments:/app/experiments:ro
+      - proposed:/proposed:ro
+      - redis-secret:/secrets/redis:ro
+      - s3-secret:/secrets/s3:ro
     depends_on:
+      init: {condition: service_completed_successfully}
       redis: {condition: service_healthy}
       minio: {condition: service_healthy}
       key-holder: {condition: service_healthy}
       worker: {condition: service_started}
 
+  # Copies the run to the host when it has ended, and writes its page. It starts as root only to become the owner of
+  # this checkout, so that the files belong to that user.
+  results:
+    <<: *quorate
+    user: "0:0"
+    cap_add: [CHOWN, SETGID, SETUID]
+    init: false # it would stay root, and could not pass a signal on to that user
+    command:
+      - python
+      - -m
+      - quorate.orchestrator.cli._containers
+      - deliver
+      - /results
+      - --owner-of=/app/experiments
+      - --host-folder=${RESULTS:-results}
+    environment:
+      HOME: /tmp
+    network_mode: none
+    volumes:
+      - runs:/app/runs:ro
+      - ./experiments:/app/experiments:ro
+      - {type: bind, source: "${RESULTS:-./results}", target: /results, bind: {create_host_path: true}}
+    depends_on:
+      orchestrator: {condition: service_started}
+
   flower:
     <<: *quorate
-    command: [celery, -A, quorate.infra.celery_app, flower]
+    # The log shows the password only if the user has not chosen it.
+    command:
+      - sh
+      - -c
+      - |
+        set -e
+        password=$$(cat /secrets/flower/password)
+        if [ -n "$$CHOSEN_PASSWORD" ]; then shown="as in FLOWER_PASSWORD"; else shown=$$password; fi
+        echo "Celery Flower: http://127.0.0.1:${FLOWER_PORT:-5555}  user ops, password $$shown"
+        FLOWER_BASIC_AUTH="ops:$$password" exec celery -A quorate.infra.celery_app flower
     environment:
       <<: *broker
-      FLOWER_BASIC_AUTH: ops:${FLOWER_PASSWORD:?is not set. Run `make env` first}
+      CHOSEN_PASSWORD: *flower-password
       FLOWER_READ_ONLY: "true"
       FLOWER_TASKS_COLUMNS: args,state,received,runtime,worker,uuid # args: `v7 client-3 train`
       FLOWER_PERSISTENT: "true"
@@ -170,7 +288,7 @@ services:
       FLOWER_STATE_SAVE_INTERVAL: "10000" # ms
       FLOWER_PURGE_OFFLINE_WORKERS: "600" # s
       FLOWER_MAX_TASKS: "20000"
-    volumes: ["flower:/flower"]
+    volumes: ["flower:/flower", "flower-secret:/secrets/flower:ro", "redis-secret:/secrets/redis:ro"]
     ports: ["127.0.0.1:${FLOWER_PORT:-5555}:5555"]
     depends_on:
       volumes: {condition: service_completed_successfully}
@@ -210,7 +328,7 @@ services:
     user: "472:0" # the image's own user, who owns /var/lib/grafana there
     environment:
       GF_SECURITY_ADMIN_USER: ops
-      GF_SECURITY_ADMIN_PASSWORD: ${GRAFANA_PASSWORD:?is not set. Run `make env` first, or add it to .env}
+      GF_SECURITY_ADMIN_PASSWORD__FILE: /secrets/grafana/password
       GF_SECURITY_DISABLE_GRAVATAR: "true"
       GF_DASHBOARDS_DEFAULT_HOME_DASHBOARD_PATH: /etc/grafana/dashboards/quorate.json
       # Nothing leaves this machine, and nothing is fetched.
@@ -222,10 +340,12 @@ services:
       GF_PLUGINS_PLUGIN_ADMIN_ENABLED: "false"
     volumes:
       - grafana:/var/lib/grafana
+      - grafana-secret:/secrets/grafana:ro
       - ./infra/deploy/grafana/provisioning:/etc/grafana/provisioning:ro
       - ./infra/deploy/grafana/dashboards:/etc/grafana/dashboards:ro
     ports: ["127.0.0.1:${GRAFANA_PORT:-3000}:3000"]
     depends_on:
+      secrets: {condition: service_completed_successfully}
       prometheus: {condition: service_healthy}
     healthcheck:
       test: [CMD, wget, -q, --spider, "http://127.0.0.1:3000/api/health"]
@@ -246,3 +366,8 @@ volumes:
   flower:
   prometheus:
   grafana:
+  proposed:
+  redis-secret:
+  s3-secret:
+  flower-secret:
+  grafana-secret:

@@ -47,7 +47,8 @@ RUN apt-get update && apt-get install --yes --no-install-recommends haproxy && r
 # torch needs a user name for the uid. Named volumes that are mounted over these folders get their owner.
 RUN groupadd --gid 10001 quorate \
     && useradd --uid 10001 --gid 10001 --home-dir /app --shell /usr/sbin/nologin quorate \
-    && install -d -o 10001 -g 10001 /app /app/runs /app/.quorate /cache /flower /blobs /keys /keys/pool /key-holder
+    && install -d -o 10001 -g 10001 /app /app/runs /app/.quorate /cache /flower /blobs /keys /keys/pool /key-holder \
+        /proposed /secrets/redis /secrets/s3 /secrets/flower /secrets/grafana
 COPY --from=build /opt/venv /opt/venv
 ENV PATH=/opt/venv/bin:$PATH \
     PYTHONUNBUFFERED=1 \

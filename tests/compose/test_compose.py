@@ -1,47 +1,70 @@
-"""The containers, on a real Docker engine: from no image to a report, and down to nothing.
+"""The containers, on a real Docker engine.
+
+The tests go from `docker compose up` in a fresh clone to a report, and down to nothing.
 
 The engine and an override file come from the environment (DOCKER_HOST, COMPOSE_FILE). Knows compose.yaml and the
 pages that are published; imports nothing of ours, since what counts is what the image holds.
 """
 
+import contextlib
 import json
 import os
 import re
 import secrets
+import shutil
+import signal
 import subprocess
+import tempfile
 import time
 import urllib.error
 import urllib.request
 from base64 import b64encode
 from collections.abc import Iterator
+from itertools import product
 from pathlib import Path
 from typing import Any
 
 import pytest
+from PIL import Image, ImageDraw
 
 from tests.support.site_images import write_site_images
 
 ROOT = Path(__file__).parents[2]
 PROJECT = f"quorate-test-{os.getpid()}"
-PASSWORDS = {
-    name: secrets.token_hex(16) for name in ("REDIS_PASSWORD", "S3_PASSWORD", "FLOWER_PASSWORD", "GRAFANA_PASSWORD")
+CLONE = Path(tempfile.gettempdir(), PROJECT)
+IMAGE = f"quorate:test-{os.getpid()}"
+USER = (4321, 4321) if os.getuid() == 0 else (os.getuid(), os.getgid())
+"""Who owns the clone: neither root nor the user of the containers."""
+SECRETS = {
+    "REDIS_PASSWORD": "redis/password",
+    "S3_ACCESS_KEY": "s3/access-key",
+    "S3_PASSWORD": "s3/password",
+    "FLOWER_PASSWORD": "flower/password",
+    "GRAFANA_PASSWORD": "grafana/password",
 }
 LABEL = f"label=com.docker.compose.project={PROJECT}"
 METRICS = {"prometheus", "grafana"}
 LONG_RUNNING = {"redis", "minio", "worker", "flower", "key-holder"}
+ONE_SHOT = {"volumes", "secrets", "init", "orchestrator", "results"}
 pytestmark = [pytest.mark.compose, pytest.mark.timeout(3600)]
 
 
+def environment() -> dict[str, str]:
+    """No secret, and names and ports of its own, so that a stack of the developer may run beside this one."""
+    ports = dict.fromkeys(("FLOWER_PORT", "S3_CONSOLE_PORT", "REDIS_PORT", "S3_PORT"), "0")
+    names = os.environ.get("COMPOSE_FILE", "compose.yaml").split(":")
+    files = ":".join(name if (CLONE / name).exists() else str(ROOT / name) for name in names)
+    own = {"COMPOSE_PROJECT_NAME": PROJECT, "QUORATE_IMAGE": IMAGE, "COMPOSE_FILE": files}
+    return {name: value for name, value in os.environ.items() if name not in SECRETS} | own | ports
+
+
 def run(*command: str, timeout_s: float = 300, check: bool = True) -> str:
-    """Standard output of a command in the checkout; what it said is in the failure."""
-    # Ports 0: whatever is free, so that a stack of the developer's own may run beside this one.
-    own = {"COMPOSE_PROJECT_NAME": PROJECT, "QUORATE_IMAGE": "quorate:test", "FLOWER_PORT": "0", "S3_CONSOLE_PORT": "0"}
-    own |= {"REDIS_PORT": "0", "S3_PORT": "0", "S3_ACCESS_KEY": f"key-{os.getpid()}"}
+    """Standard output of a command in the clone; what it said is in the failure."""
     done = subprocess.run(
         command,
         check=False,
-        cwd=ROOT,
-        env=os.environ | own | PASSWORDS,
+        cwd=CLONE,
+        env=environment(),
         capture_output=True,
         text=True,
         timeout=timeout_s,
@@ -88,38 +111,93 @@ def missing(what: str) -> None:
     pytest.skip(what)
 
 
-@pytest.fixture(scope="module")
-def finished() -> Iterator[dict[str, float]]:
-    """The stack after `docker compose up`, when the orchestrator has left. Seconds it all took."""
+def kept_secrets() -> dict[str, str]:
+    """What the volumes hold."""
+    script = "cd /secrets && awk 1 " + " ".join(SECRETS.values())
+    lines = compose("run", "--rm", "--no-deps", "-T", "secrets", "sh", "-c", script).split()
+    return dict(zip(SECRETS, lines, strict=True))
+
+
+def wait_for_result() -> None:
+    """Wait until the run has ended well and has been copied to the host."""
+    statuses = run("docker", "wait", *containers("orchestrator"), *containers("results"), timeout_s=600).split()
+    assert statuses == ["0", "0"], compose("logs", "--no-color", "--tail", "60", "orchestrator", "worker", "results")
+
+
+def report_of(name: str) -> dict[str, Any]:
+    """report.json of a run on the host."""
+    found: dict[str, Any] = json.loads((CLONE / "results" / name / "report.json").read_text())
+    return found
+
+
+@pytest.fixture(scope="module", autouse=True)
+def clone() -> Iterator[None]:
+    """The files of this checkout that the containers use, without .env and without results."""
     for probe in (("docker", "compose", "version"), ("docker", "info")):
         try:
             subprocess.run(probe, capture_output=True, timeout=60, check=True)
         except (OSError, subprocess.SubprocessError):
             missing(f"`{' '.join(probe)}` fails: no Docker engine")
-    seconds = {}
+    for name in ("quorate", "schemas", "infra", "workers", "orchestrator", "experiments", "requirements"):
+        shutil.copytree(ROOT / name, CLONE / name, symlinks=True, ignore=shutil.ignore_patterns("__pycache__"))
+    for file in (*ROOT.glob("compose*.yaml"), ".dockerignore", "pyproject.toml", "README.md", "LICENSE"):
+        shutil.copy(ROOT / file, CLONE)
+    for path in (CLONE, *CLONE.rglob("*")):
+        os.lchown(path, *USER)
     try:
-        start = time.monotonic()
-        compose("build", "--quiet", timeout_s=3000)
-        seconds["build"] = time.monotonic() - start
-        compose("up", "--detach", "--no-build", timeout_s=300)
-        run("docker", "wait", *containers("orchestrator"), timeout_s=600)
-        seconds["up"] = time.monotonic() - start - seconds["build"]
-        print(f"\nimage built in {seconds['build']:.0f} s; from `up` to the end of the run {seconds['up']:.0f} s")
-        yield seconds
+        yield
     finally:
         run("docker", "compose", "down", "--volumes", "--remove-orphans", "--timeout", "1", timeout_s=180, check=False)
         run("docker", "volume", "rm", f"{PROJECT}_keys", f"{PROJECT}_pool-key", f"{PROJECT}_submitted", check=False)
+        run("docker", "image", "rm", IMAGE, check=False)
+        shutil.rmtree(CLONE)
 
 
 @pytest.fixture(scope="module")
-def report(finished: dict[str, float], tmp_path_factory: pytest.TempPathFactory) -> dict[str, Any]:
-    """report.json, read out of the volume in which the orchestrator left it."""
-    folder = tmp_path_factory.mktemp("runs")
-    (state,) = (c["State"] for c in inspected(containers("orchestrator")))
-    assert state["ExitCode"] == 0, compose("logs", "--no-color", "--tail", "60", "orchestrator", "worker")
-    compose("cp", "orchestrator:/app/runs/demo/report.json", str(folder))
-    found: dict[str, Any] = json.loads((folder / "report.json").read_text())
-    return found
+def first_log(tmp_path_factory: pytest.TempPathFactory) -> str:
+    """What `docker compose up` prints until the demo has ended. No image and no secret exist before it."""
+    log = tmp_path_factory.mktemp("up") / "log"
+    with log.open("wb") as out:
+        up = subprocess.Popen(
+            ["docker", "compose", "up"], cwd=CLONE, env=environment(), stdout=out, stderr=out, start_new_session=True
+        )
+    try:
+        while not re.search(r"results-1 exited", log.read_text(errors="replace")):
+            assert up.poll() is None, log.read_text(errors="replace")[-8000:]
+            time.sleep(1)
+        wait_for_result()
+    finally:
+        detach(up)
+    return log.read_text(errors="replace")
+
+
+def detach(up: subprocess.Popen[bytes]) -> None:
+    """End `docker` and its child, the plugin, and leave the containers running."""
+    with contextlib.suppress(ProcessLookupError):
+        os.killpg(up.pid, signal.SIGKILL)
+    up.wait()
+
+
+@pytest.fixture(scope="module")
+def report(first_log: str) -> dict[str, Any]:
+    return report_of("demo")
+
+
+@pytest.fixture(scope="module")
+def passwords(first_log: str) -> dict[str, str]:
+    """The secrets that the first start has made."""
+    return kept_secrets()
+
+
+def test_the_first_start_makes_random_secrets_and_says_how_to_open_flower(
+    first_log: str, passwords: dict[str, str]
+) -> None:
+    assert all(re.fullmatch("[0-9a-f]{20,}", value) for value in passwords.values())
+    assert len(set(passwords.values())) == len(SECRETS) and not (CLONE / ".env").exists()
+    assert re.search(
+        rf"Celery Flower: http://127.0.0.1:\d+ +user ops, password {passwords['FLOWER_PASSWORD']}", first_log
+    )
+    assert "the result is in results/demo, and its page is results/demo/report.html" in first_log
 
 
 def test_the_profile_metrics_resolves_and_is_left_out_by_default() -> None:
@@ -130,7 +208,7 @@ def test_the_profile_metrics_resolves_and_is_left_out_by_default() -> None:
         assert service["read_only"] and service["cap_drop"] == ["ALL"] and service["user"].split(":")[0] != "0"
         assert {port["host_ip"] for port in service["ports"]} == {"127.0.0.1"}
         assert all(v["read_only"] and Path(v["source"]).exists() for v in service["volumes"] if v["type"] == "bind")
-    assert with_metrics["grafana"]["environment"]["GF_SECURITY_ADMIN_PASSWORD"] == PASSWORDS["GRAFANA_PASSWORD"]
+    assert with_metrics["grafana"]["environment"]["GF_SECURITY_ADMIN_PASSWORD__FILE"] == "/secrets/grafana/password"
 
 
 def test_three_workers_bring_the_demo_to_its_end(report: dict[str, Any]) -> None:
@@ -146,39 +224,42 @@ def test_slow_clients_are_closed_without(report: dict[str, Any]) -> None:
     assert set(cut) <= clients
 
 
-def test_flower_asks_for_the_password_and_shows_the_run(report: dict[str, Any]) -> None:
+def test_flower_asks_for_the_password_and_shows_the_run(passwords: dict[str, str]) -> None:
     assert page("/tasks", None)[0] == 401
     assert page("/tasks", "wrong")[0] == 401
-    assert page("/tasks", PASSWORDS["FLOWER_PASSWORD"])[0] == 200
-    status, text = page("/api/tasks?limit=1000", PASSWORDS["FLOWER_PASSWORD"])
+    assert page("/tasks", passwords["FLOWER_PASSWORD"])[0] == 200
+    status, text = page("/api/tasks?limit=1000", passwords["FLOWER_PASSWORD"])
     assert status == 200
     labels = [str(task["args"]) for task in json.loads(text).values() if task["state"] == "SUCCESS"]
     trained = [int(found[1]) for label in labels if (found := re.fullmatch(r"v(\d+) \S+ train", label))]
     assert set(trained) >= set(range(10, 40))  # it begins beside the run, and may miss what comes first
 
 
-def test_no_secret_and_no_grant_is_in_the_logs_or_in_flower(report: dict[str, Any]) -> None:
-    logs = compose("logs", "--no-color")
-    shown = logs + page("/api/tasks?limit=10000", PASSWORDS["FLOWER_PASSWORD"])[1]
+def test_no_other_secret_and_no_grant_is_in_the_logs_or_in_flower(passwords: dict[str, str]) -> None:
+    logs = compose("logs", "--no-color").replace(f"user ops, password {passwords['FLOWER_PASSWORD']}", "", 1)
+    shown = logs + page("/api/tasks?limit=10000", passwords["FLOWER_PASSWORD"])[1]
     assert "quorate.execute" in shown  # there is something to look through
-    for secret in ("X-Amz-Signature", *PASSWORDS.values()):
+    for secret in ("X-Amz-Signature", *passwords.values()):
         assert secret not in shown
 
 
-def test_the_workers_hold_no_storage_credentials(report: dict[str, Any]) -> None:
-    for container in inspected(containers("worker")):
-        environment = "\n".join(container["Config"]["Env"])
-        assert PASSWORDS["REDIS_PASSWORD"] in environment
-        assert PASSWORDS["S3_PASSWORD"] not in environment
-        assert "S3_SECRET" not in environment
+def test_the_workers_hold_no_storage_credentials(passwords: dict[str, str]) -> None:
+    for container in containers("worker"):
+        readable = run("docker", "exec", container, "sh", "-c", "env; find /secrets -type f -exec cat {} +")
+        assert [name for name, value in passwords.items() if value in readable] == ["REDIS_PASSWORD"]
+        assert "S3_SECRET" not in readable
 
 
 def test_containers_are_confined_and_published_on_loopback_alone(report: dict[str, Any]) -> None:
     everything = inspected(compose("ps", "--all", "--quiet").split())
-    assert len(everything) == 9  # redis, minio, volumes, key-holder, orchestrator, flower, three workers
+    assert len(everything) == len(LONG_RUNNING) + 2 + len(ONE_SHOT)  # there are three workers
     for container in everything:
         host = container["HostConfig"]
-        assert container["Config"]["User"] not in ("", "0", "root")
+        if container["Config"]["Labels"]["com.docker.compose.service"] == "results":  # it becomes the clone's owner
+            assert {name.removeprefix("CAP_") for name in host["CapAdd"]} == {"CHOWN", "SETGID", "SETUID"}
+            assert host["NetworkMode"] == "none"
+        else:
+            assert container["Config"]["User"].split(":")[0] not in ("", "0", "root") and not host["CapAdd"]
         assert host["ReadonlyRootfs"]
         assert host["CapDrop"] == ["ALL"]
         assert host["SecurityOpt"] == ["no-new-privileges:true"]
@@ -209,11 +290,73 @@ def test_workers_scale_down_without_being_killed(report: dict[str, Any]) -> None
     assert len(containers("worker")) == 2
 
 
+def test_later_starts_keep_the_secrets(passwords: dict[str, str]) -> None:
+    compose("run", "--rm", "--no-deps", "secrets")
+    assert kept_secrets() == passwords
+
+
+def draw_icons(folder: Path) -> None:
+    """Twelve circles and twelve squares for each of two owners."""
+    for number, (owner, shape, size) in enumerate(product(("north", "south"), ("circle", "square"), range(20, 56, 3))):
+        image, left = Image.new("RGB", (64, 64), "white"), 1 + number % 7
+        draw = ImageDraw.Draw(image)
+        outline = draw.ellipse if shape == "circle" else draw.rectangle
+        outline((left, 4, left + size, 4 + size), outline="black", width=2 if owner == "north" else 5)
+        (folder / owner / shape).mkdir(parents=True, exist_ok=True)
+        image.save(folder / owner / shape / f"{size}.png")
+
+
+@pytest.fixture(scope="module")
+def own_folder(report: dict[str, Any]) -> dict[str, str]:
+    """A second start on the same volumes, with DATA and with the .env of release 0.7. Returns its passwords."""
+    chosen = {name: secrets.token_hex(16) for name in SECRETS if name.endswith("_PASSWORD")}
+    (CLONE / ".env").write_text("".join(f"{name}={value}\n" for name, value in chosen.items()))
+    draw_icons(CLONE / "my icons")
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("DATA", "my icons")
+        compose("up", "--detach", "--scale", "worker=2", timeout_s=600)
+        wait_for_result()
+    return chosen
+
+
+def test_one_variable_trains_the_users_folder_as_init_would(own_folder: dict[str, str]) -> None:
+    report, result = report_of("my-icons"), CLONE / "results/my-icons"
+    assert (report["status"], report["version"], len(report["ledger"])) == ("finished", 20, 2)
+    assert "name: logistic" in (result / "experiment.yaml").read_text() and list(result.glob("personal/*"))
+    assert "my-icons" in (result / "report.html").read_text()
+    assert "2 owners, 2 classes" in compose("logs", "--no-color", "init")
+
+
+def test_the_results_belong_to_the_owner_of_the_clone(own_folder: dict[str, str]) -> None:
+    results = CLONE / "results"
+    assert sorted(os.listdir(results)) == ["demo", "my-icons"]
+    for status in (path.stat() for path in (results, *results.rglob("*"))):
+        assert (status.st_uid, status.st_gid, status.st_mode & 0o600) == (*USER, 0o600)
+
+
+def test_an_env_file_counts_and_the_earlier_volumes_still_open(
+    passwords: dict[str, str], own_folder: dict[str, str]
+) -> None:
+    assert kept_secrets() == passwords | own_folder
+    assert page("/tasks", own_folder["FLOWER_PASSWORD"])[0] == 200
+    assert page("/tasks", passwords["FLOWER_PASSWORD"])[0] == 401
+    logs = compose("logs", "--no-color")
+    assert not [name for name, value in own_folder.items() if value in logs]
+    audit = compose("run", "--rm", "--no-deps", "orchestrator", "quorate", "audit", "demo")
+    assert "none missing (finished)" in audit
+
+
 @pytest.fixture
 def signed(report: dict[str, Any], monkeypatch: pytest.MonkeyPatch) -> None:
     """From here on, commands have compose.signed.yaml and the private experiment."""
     monkeypatch.setenv("COMPOSE_FILE", f"{os.environ.get('COMPOSE_FILE', 'compose.yaml')}:compose.signed.yaml")
     monkeypatch.setenv("EXPERIMENT", "experiments/private.yaml")
+
+
+def valkey_cli(words: str) -> str:
+    return compose(
+        "exec", "-T", "redis", "sh", "-c", f"REDISCLI_AUTH=$(cat /secrets/redis/password) valkey-cli {words}"
+    )
 
 
 def mounted(service: str) -> set[str]:
@@ -222,16 +365,14 @@ def mounted(service: str) -> set[str]:
     return {mount["Name"].removeprefix(f"{PROJECT}_") for mount in mounts if mount["Type"] == "volume"}
 
 
-def test_the_private_experiment_runs_with_noise_masks_and_signatures(signed: None, tmp_path: Path) -> None:
+def test_the_private_experiment_runs_with_noise_masks_and_signatures(signed: None) -> None:
     compose("up", "--detach", "--no-build", "--scale", "worker=1", timeout_s=300)
-    status = run("docker", "wait", *containers("orchestrator"), timeout_s=600).strip()
-    assert status == "0", compose("logs", "--no-color", "--tail", "60", "orchestrator", "worker")
-    compose("cp", "orchestrator:/app/runs/private/report.json", str(tmp_path))
-    found = json.loads((tmp_path / "report.json").read_text())
+    wait_for_result()
+    found = report_of("private")
     assert found["status"] == "finished" and 0 < found["privacy"]["epsilon"] <= 8
     assert compose("logs", "--no-color", "key-holder").count("masks summed") == found["version"] > 0
-    assert "cmdstat_xdel" in compose("exec", "-T", "redis", "valkey-cli", "info", "commandstats")  # of the inboxes
-    assert mounted("worker") == {"cache", "pool-key"} and "key-holder" not in mounted("orchestrator")
+    assert "cmdstat_xdel" in valkey_cli("info commandstats")  # of the inboxes
+    assert mounted("worker") == {"cache", "pool-key", "redis-secret"} and "key-holder" not in mounted("orchestrator")
 
 
 def test_the_user_of_a_site_outlasts_a_restart_of_redis(signed: None) -> None:
@@ -239,7 +380,7 @@ def test_the_user_of_a_site_outlasts_a_restart_of_redis(signed: None) -> None:
     compose("run", "--rm", "--no-deps", "orchestrator", "quorate", "site", "add", "clinic")
     compose("stop", "redis")
     compose("up", "--detach", "--wait", "redis")
-    assert compose("exec", "-T", "redis", "valkey-cli", "acl", "users").split() == ["default", "quorate.site.clinic"]
+    assert valkey_cli("acl users").split() == ["default", "quorate.site.clinic"]
 
 
 @pytest.fixture
@@ -254,18 +395,19 @@ def public(signed: None, monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Pat
 
 
 def test_a_site_in_a_container_joins_through_the_gateway_and_gets_a_model(public: Path) -> None:
+    (CLONE / ".env").unlink(missing_ok=True)  # the volumes have the secrets
     write_site_images(public.parent / "images")
     compose("up", "--detach", "--no-build", "orchestrator", "relay", timeout_s=300)
     operator = ("exec", "-T", "orchestrator")
     compose(*operator, "quorate", "site", "invite", "north")
     compose("cp", "orchestrator:/keys/sites/north.invitation", str(public / "site.invitation"))
     compose("up", "--detach", "--no-build", "site")
-    experiment = (
-        "{name: joint, sites: [north], method: fedclip, rounds: {versions: 1, in_flight: 1, quorum: 1, floor: 1}}"
-    )
-    submit = f"echo '{experiment}' >/tmp/joint.yaml && quorate submit /tmp/joint.yaml && quorate watch joint --json"
-    assert '"finished"' in compose(*operator, "sh", "-c", submit, timeout_s=600)
-    assert re.search(r"north +online", compose(*operator, "quorate", "site", "list"))
+    while not re.search(r"north +online", compose(*operator, "quorate", "site", "list")):
+        assert inspected(containers("site"))[0]["RestartCount"] == 0, compose("logs", "--no-color", "site")
+        time.sleep(2)
+    compose(*operator, "quorate", "init", "--to", "runs/joint.yaml", "--backbone", "tiny")
+    compose(*operator, "quorate", "submit", "runs/joint.yaml", "--set", "rounds.versions=1")
+    assert '"finished"' in compose(*operator, "quorate", "watch", "joint", "--json", timeout_s=600)
     assert "north is online" in compose("exec", "-T", "site", "quorate", "join", "--health")
     assert "joint" in compose("exec", "-T", "site", "quorate", "ledger")
     assert not inspected(containers("site"))[0]["HostConfig"]["PortBindings"]

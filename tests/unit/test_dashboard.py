@@ -1,7 +1,7 @@
 """The dashboard shows what there is: every metric that it asks for is in a real /metrics after a real run."""
 
+import re
 import urllib.request
-from pathlib import Path
 
 import pytest
 import yaml
@@ -108,11 +108,10 @@ def test_the_services_of_the_profile_are_confined_pinned_and_on_loopback_alone()
     assert [name for name, service in services.items() if "profiles" in service] == ["prometheus", "grafana"]
 
 
-def test_every_password_that_compose_wants_is_made_by_make_env() -> None:
+def test_compose_demands_no_variable_and_has_no_default_for_a_secret() -> None:
     text = (ROOT / "compose.yaml").read_text()
-    wanted = {
-        part.split(":")[0] for part in text.split("${")[1:] if part.split("}")[0].partition(":")[2].startswith("?")
-    }
-    assert wanted == {
-        line[:-1] for line in Path(ROOT / ".env.example").read_text().splitlines() if line.endswith("_PASSWORD=")
+    listed = re.findall(r"^(\w+_PASSWORD)=$", (ROOT / ".env.example").read_text(), re.MULTILINE)
+    assert ":?" not in text
+    assert set(re.findall(r"(?<!\$)\$\{(\w+_(?:PASSWORD|KEY))(.*?)\}", text)) == {
+        (name, ":-") for name in (*listed, "S3_ACCESS_KEY")
     }
