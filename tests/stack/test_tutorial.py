@@ -1,7 +1,11 @@
-"""docs/tutorial.md, typed as it stands there, on five machines: network namespaces with a folder each.
+"""docs/tutorial.md and docs/second-month.md, typed as they stand, on five network namespaces with a folder each.
 
-The only changes are a shorter deadline, and an undisturbed run beforehand. Between `submit` and `watch`, south is cut
-off for ten deadlines, and the coordinator loses its power.
+The coordinator has a certificate of its own, with 20 days left. The test adds a shorter deadline, fewer versions
+for the last two runs, and an undisturbed run beforehand. In the first run, south is cut off for ten deadlines, and the
+coordinator loses its power. In the second month the coordinator is restored from its backup, and renews too late.
+
+No machine reaches the Hugging Face hub. All but south have a miniature CLIP in their cache under the name of SigLIP,
+as if they had downloaded it.
 """
 
 import contextlib
@@ -20,11 +24,14 @@ import pytest
 
 from quorate.infra.local.child_process import Child, start, wait_for
 from quorate.infra.local.local_servers import s3_program, valkey
-from tests.stack.network import Host, network
+from quorate.infra.sites.gateway import haproxy
+from quorate.workers.models._recommended import REVISION, SIGLIP
+from tests.stack.network import HUB_NAME, Host, network
 from tests.stack.servers import eventually, needed, needs_haproxy
+from tests.support.own_certificate import issue
 
-pytestmark = [pytest.mark.stack, pytest.mark.timeout(1500)]
-PAGE = Path(__file__).parents[2] / "docs/tutorial.md"
+pytestmark = [pytest.mark.stack, pytest.mark.timeout(2400)]
+DOCS = Path(__file__).parents[2] / "docs"
 SITES = ("north", "south", "east")
 READY = {"quorate up": "Ctrl-C stops all", "quorate join keys": "is connected", "quorate join": '"event": "ready"'}
 """Commands that keep running, and what they print when they are ready."""
@@ -41,11 +48,27 @@ class Machine:
     said: dict[str, str] = field(default_factory=dict)
     running: dict[str, Child] = field(default_factory=dict)
 
+    @property
+    def hub_cache(self) -> Path:
+        return self.folder.parent / ("empty-hub" if self.folder.name == "south" else "hub")
+
+    @property
+    def log(self) -> str:
+        """What the command that keeps running has printed."""
+        return (self.folder / "shell.log").read_text()
+
+    def stop(self) -> None:
+        """Press Ctrl-C, and keep what the command has printed."""
+        for line, child in self.running.items():
+            child.stop(WITHIN_S)
+            self.said.setdefault(line, child.log.read_text())
+        self.running.clear()
+
     def type(self, line: str, status: int = 0) -> str:
         """What a line prints. A command that keeps running is only started."""
         command = self.host.command("sh", "-c", f"exec {line}")
-        env = {"QUORATE_CACHE": str(self.folder.parent / "cache")}
-        if line.startswith(tuple(READY)) and "--health" not in line:
+        env = {"QUORATE_CACHE": str(self.folder.parent / "cache"), "HF_HUB_CACHE": str(self.hub_cache)}
+        if line.startswith(tuple(READY)) and "--health" not in line and status == 0:
             (self.folder / "shell.log").unlink(missing_ok=True)
             self.running[line] = start("shell", command, self.folder, cwd=self.folder, env=env)
             return ""
@@ -53,6 +76,7 @@ class Machine:
             command,
             cwd=self.folder,
             env=os.environ | env,
+            input="y\n",  # for `quorate delete`
             capture_output=True,
             text=True,
             timeout=WITHIN_S,
@@ -77,30 +101,86 @@ class Machine:
         return json.loads((self.folder / "runs" / run / "report.json").read_text())
 
 
-def steps() -> Iterator[tuple[str, str, str]]:
-    """(who, language, text) of each block; the heading says who types."""
-    for section in PAGE.read_text().split("\n## ")[1:-1]:
-        who = re.search("coordinator|north|south|east|key", section.lower())[0]
+def follow_page(name: str, machines: dict[str, Machine]) -> None:
+    """Do what each block of a page says. The heading of its section says who types."""
+    for section in (DOCS / name).read_text().split("\n## ")[1:-1]:
+        machine = machines[re.search("coordinator|north|south|east|key", section.lower())[0]]
         for language, text in re.findall(r"^```(\w+)\n(.*?)^```$", section, flags=re.DOTALL | re.MULTILINE):
-            yield who, language, text
+            if language == "yaml":
+                (machine.folder / "site.yaml").write_text(text)
+            for line in text.splitlines() if language == "sh" else []:
+                follow(line.partition("  #")[0].strip(), machine, machines)
 
 
-def follow(line: str, who: str, machines: dict[str, Machine]) -> None:
-    """Do what a line of the page says."""
-    coordinator, machine = machines["coordinator"], machines[who]
+def follow(line: str, machine: Machine, machines: dict[str, Machine]) -> None:
+    """Type a line, and first do what the page says in words, or what the test adds."""
+    coordinator = machines["coordinator"]
     if invitation := re.search(r"\w+\.invitation", line):
         coordinator.wait()
         shutil.copy(coordinator.folder / ".quorate/up/sites" / invitation[0], machine.folder)
-    if line == "quorate site list":
-        for each in machines.values():
-            each.wait()
-    if line == "quorate submit joint.yaml":  # for comparison; the sites also load their libraries, which takes long
-        coordinator.type("quorate submit joint.yaml --name calm")
-        coordinator.type("quorate watch calm")
-    if line == "quorate watch joint":
-        disturb(coordinator, machines["south"])
-    shorter = f" --set rounds.deadline_s={DEADLINE_S}" if line.startswith("quorate submit") else ""
-    machine.type(line + shorter, status=1 if line == "quorate watch unmasked" else 0)
+    match line.split():
+        case ["quorate", "up", "--public", *_]:
+            certify(coordinator, days=20)
+            line += " --certificate chain.pem --key key.pem"
+        case ["quorate", "site", "list"] | ["quorate", "weights"]:
+            for each in machines.values():
+                each.wait()
+        case ["quorate", "submit", "joint.yaml"]:  # for comparison; the sites also load their libraries, which is slow
+            coordinator.type("quorate submit joint.yaml --name calm")
+            coordinator.type("quorate watch calm")
+        case ["quorate", "watch", "joint"]:
+            disturb(coordinator, machines["south"])
+        case ["quorate", "site", "remove", "east"]:
+            coordinator.type("quorate delete calm")  # the page does not know this run
+        case ["tar", *_]:
+            coordinator.stop()
+        case ["quorate", "up"]:
+            restore(coordinator)
+            renew_too_late(coordinator, machines["north"], machines["south"])
+        case ["quorate", "init", "--to", "photos.yaml"]:
+            shutil.copytree(coordinator.folder / "weights", machines["south"].folder / "weights")
+    if line.startswith("quorate submit"):
+        line += f" --set rounds.deadline_s={DEADLINE_S}" if "joint.yaml" in line else " --set rounds.versions=2"
+    machine.type(line, status=1 if line == "quorate watch unmasked" else 0)
+
+
+def certify(coordinator: Machine, days: int) -> None:
+    """Give the coordinator a certificate from the CA of its organisation."""
+    issuer = issue(coordinator.folder.parent / "issuer", HUB_NAME, days).parent
+    for name in ("chain.pem", "key.pem"):
+        shutil.copy(issuer / name, coordinator.folder)
+
+
+def restore(coordinator: Machine) -> None:
+    """Keep nothing but the backup."""
+    shutil.rmtree(coordinator.folder)
+    coordinator.folder.mkdir()
+    coordinator.type("tar -xzf ../coordinator.tar.gz")
+
+
+def renew_too_late(coordinator: Machine, north: Machine, south: Machine) -> None:
+    """Let the gateway show an expired certificate to a site that is running, and to one that starts."""
+    certify(coordinator, days=-1)
+    coordinator.type("quorate up", status=2)
+    gateway = shutil.copytree(coordinator.folder / ".quorate/up/gateway", coordinator.folder.parent / "expired")
+    (gateway / "server.pem").write_text("".join((coordinator.folder / f).read_text() for f in ("chain.pem", "key.pem")))
+    command = coordinator.host.command(str(haproxy()), "-db", "-f", "haproxy.cfg")
+    expired = start("gateway", command, gateway, cwd=gateway)
+    try:
+        eventually(lambda: "must renew" in north.log, "the running site names the cure", WITHIN_S)
+        south.stop()
+        south.type("quorate join")
+        eventually(lambda: "waiting for it" in south.log, "the starting site waits", WITHIN_S)
+    finally:
+        expired.stop()
+    certify(coordinator, days=365)
+
+
+def fill_hub_cache(cache: Path) -> None:
+    from tests.support.transformers_clip import save_clip  # it takes seconds to import
+
+    save_clip(folder := cache / f"models--{SIGLIP.replace('/', '--')}" / "snapshots" / REVISION)
+    (folder / "preprocessor_config.json").write_text(json.dumps({"size": 32, "crop_size": 32}))
 
 
 def disturb(coordinator: Machine, south: Machine) -> None:
@@ -110,7 +190,7 @@ def disturb(coordinator: Machine, south: Machine) -> None:
         time.sleep(2)  # each look starts a Python
         return re.search(pattern, coordinator.type(command)) is not None
 
-    eventually(lambda: "[joint:v2-south" in (south.folder / "shell.log").read_text(), "the rounds have begun", WITHIN_S)
+    eventually(lambda: "[joint:v2-south" in south.log, "the rounds have begun", WITHIN_S)
     south.host.plug(is_in=False)
     cut_at = time.monotonic()
     eventually(lambda: shows("quorate site list", r"south +offline"), "south is offline", WITHIN_S)
@@ -140,18 +220,15 @@ def kill_all(host: Host) -> None:
 
 @pytest.fixture(scope="module")
 def machines(tmp_path_factory: pytest.TempPathFactory) -> Iterator[dict[str, Machine]]:
-    """The machines at the end of the page."""
+    """The machines at the end of the first page."""
     needed(valkey(), "Valkey"), needed(s3_program(), "MinIO"), needs_haproxy()
     root = tmp_path_factory.mktemp("tutorial")
     with network("coordinator", (*SITES, "key")) as hosts:
         found = {name: Machine(host, root / name) for name, host in hosts.items()}
         try:
-            for who, language, text in steps():
-                found[who].folder.mkdir(exist_ok=True)
-                if language == "yaml":
-                    (found[who].folder / ("site.yaml" if text.startswith("data:") else "joint.yaml")).write_text(text)
-                for line in text.splitlines() if language == "sh" else []:
-                    follow(line.partition("  #")[0].strip(), who, found)
+            for machine in found.values():
+                machine.folder.mkdir()
+            follow_page("tutorial.md", found)
             yield found
         finally:
             for machine in reversed(found.values()):
@@ -180,7 +257,7 @@ def test_the_disturbed_run_ends_with_the_bytes_of_an_undisturbed_one(machines: d
     assert "paused" in {event["event"] for event in coordinator.events("joint")}
     assert "tent" in coordinator.type("quorate predict joint ../north/images/owner-1/test/tent --version 10")
     assert "masked" in coordinator.said["quorate watch joint"]
-    assert (machines["key"].folder / "shell.log").read_text().count("masks summed") >= 40
+    assert machines["key"].log.count("masks summed") >= 40
 
 
 def test_the_policy_of_east_stops_the_run_without_masks(machines: dict[str, Machine]) -> None:
@@ -197,3 +274,60 @@ def test_a_site_has_its_ledger_and_the_model_and_nothing_about_the_others(machin
     assert re.search(r"^images/owner-1/test/tent/\S+\.png  \w", said, flags=re.MULTILINE)
     assert (north.folder / "exported/adapter.pt2").exists()
     assert "south" not in said
+
+
+@pytest.fixture(scope="module")
+def later(machines: dict[str, Machine]) -> dict[str, Machine]:
+    """The machines at the end of the second page. It deletes runs, so its tests come last."""
+    fill_hub_cache(machines["north"].hub_cache)
+    follow_page("second-month.md", machines)
+    return machines
+
+
+def test_the_second_run_has_the_new_images_and_is_compared_with_the_first(later: dict[str, Machine]) -> None:
+    said = later["coordinator"].said
+    before, after = (
+        int(re.search(r"3 clients with ([\d,]+) images", said[f"quorate watch {run}"])[1].replace(",", ""))
+        for run in ("calm", "february")
+    )
+    assert after - before == len(list((later["north"].folder / "images/owner-4").rglob("*.png"))) > 0
+    assert "against the earlier model" in said["quorate watch february"]
+    assert "the test images differ" in said["quorate compare joint february"]
+
+
+def test_a_removed_site_says_so_and_stops(later: dict[str, Machine]) -> None:
+    (worker,) = later["east"].running.values()
+    assert worker.process.wait(WITHIN_S) == 2
+    assert f"east stops, because {HUB_NAME}:8443 has removed it" in later["east"].log.splitlines()[-1]
+    assert "east was removed" in later["east"].type("quorate join --health", status=2)
+
+
+def test_no_run_is_left_that_has_learned_from_east(later: dict[str, Machine]) -> None:
+    coordinator, north = later["coordinator"], later["north"]
+    holders = re.findall(r"^(\w+): ", coordinator.said["quorate runs --owner east"], re.MULTILINE)
+    assert sorted(holders) == ["february", "joint"]
+    assert [run["run"] for run in json.loads(coordinator.type("quorate runs --json"))] == ["march", "photos"]
+    assert sorted(coordinator.report("march")["ledger"]) == ["north", "south"]
+    assert not re.search(r"^(joint|february) ", north.type("quorate runs"), re.MULTILINE)
+    assert re.search(r"^february +logistic", north.type("quorate ledger"), re.MULTILINE)
+
+
+def test_the_end_of_the_certificate_is_announced_and_sites_outlast_it(later: dict[str, Machine]) -> None:
+    coordinator = later["coordinator"]
+    first_start = next(text for line, text in coordinator.said.items() if line.startswith("quorate up --public"))
+    for said in (first_start, coordinator.said["quorate site list"]):
+        assert re.search(r"warning: the certificate ends on .*, in 19 days \(renew it", said)
+    assert re.search(r"the certificate expired on .*\(renew it", coordinator.said["quorate up"])
+    assert re.search(r"certificate +ends on", coordinator.log) and "warning: the certificate" not in coordinator.log
+    assert re.search(r"certificate has expired.*must renew.*waiting for it\n.*south is connected", later["south"].log)
+
+
+def test_the_backup_holds_the_runs_of_the_coordinator(later: dict[str, Machine]) -> None:
+    assert "none missing (finished)" in later["coordinator"].type("quorate audit march")
+
+
+def test_a_site_that_never_reaches_the_hub_trains_with_a_copy_of_the_weights(later: dict[str, Machine]) -> None:
+    report = later["coordinator"].report("photos")
+    assert {site: entry["accepted"] for site, entry in report["ledger"].items()} == {"north": 2, "south": 2}
+    assert f"{SIGLIP}@{REVISION}" in (later["coordinator"].folder / "photos.yaml").read_text()
+    assert not list(later["south"].hub_cache.rglob("*.safetensors"))

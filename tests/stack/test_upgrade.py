@@ -1,0 +1,126 @@
+"""docs/upgrading.md: release 0.7 begins a run, and first the coordinator and then the site are upgraded under it."""
+
+import json
+import os
+import re
+import shutil
+import subprocess
+import sys
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+from pathlib import Path
+
+import pytest
+
+from quorate import __version__
+from quorate.infra.local.child_process import start, wait_for
+from quorate.infra.local.free_ports import free_port
+from quorate.infra.local.local_servers import minio, valkey
+from tests.stack.processes import Process
+from tests.stack.servers import needed, needs_haproxy
+from tests.support.site_images import write_site_images
+
+pytestmark = [pytest.mark.stack, pytest.mark.timeout(1500)]
+ROOT = Path(__file__).parents[2]
+OLD_COMMIT, VERSIONS, WITHIN_S = "99f64b21", 40, 400
+EXPERIMENT = f"""
+name: joint
+sites: [north]
+model: {{backbone: {{name: tiny}}}}
+method: logistic
+evaluate: {{personal: true}}
+rounds: {{versions: {VERSIONS}, in_flight: 1, quorum: 1, floor: 1}}
+"""
+
+
+@dataclass
+class Machine:
+    """A folder in which Quorate runs. source: the checkout that is installed there."""
+
+    folder: Path
+    source: Path
+    processes: list[Process] = field(default_factory=list)
+
+    def type(self, *words: str) -> str:
+        env = os.environ | {"PYTHONPATH": str(self.source)}
+        done = subprocess.run(
+            self._command(words),
+            cwd=self.folder,
+            env=env,
+            capture_output=True,
+            text=True,
+            timeout=WITHIN_S,
+            check=False,
+        )
+        assert done.returncode == 0, done.stdout + done.stderr
+        return done.stdout
+
+    def keep_running(self, *words: str) -> Process:
+        env = {"PYTHONPATH": str(self.source), "QUORATE_CACHE": str(self.folder / "cache")}
+        name = f"shell-{len(self.processes)}"
+        self.processes.append(Process(start(name, self._command(words), self.folder, cwd=self.folder, env=env)))
+        return self.processes[-1]
+
+    def _command(self, words: tuple[str, ...]) -> list[str]:
+        return [sys.executable, "-m", "quorate.orchestrator.cli.app", *words]
+
+
+def until(process: Process, text: str) -> Process:
+    wait_for(lambda: text in process.text, process.child, WITHIN_S)
+    return process
+
+
+def last_version(site: Process) -> int:
+    """The newest version that a site has been asked to train on."""
+    return max(map(int, re.findall(r"\[joint:v(\d+)-north", site.text)))
+
+
+@pytest.fixture
+def machines(tmp_path: Path) -> Iterator[tuple[Machine, Machine]]:
+    """The coordinator and the site north, both with release 0.7."""
+    needed(valkey(), "Valkey"), needed(minio(), "MinIO"), needs_haproxy()
+    archive = subprocess.run(["git", "archive", OLD_COMMIT], cwd=ROOT, capture_output=True, check=False)
+    if archive.returncode:
+        pytest.skip(f"this checkout lacks the commit {OLD_COMMIT}; tests/releases resumes a stored run of 0.7")
+    for name in ("source", "coordinator", "north"):
+        (tmp_path / name).mkdir()
+    subprocess.run(["tar", "-x", "-C", tmp_path / "source"], input=archive.stdout, check=True)
+    both = Machine(tmp_path / "coordinator", tmp_path / "source"), Machine(tmp_path / "north", tmp_path / "source")
+    try:
+        yield both
+    finally:
+        for process in (*both[1].processes, *both[0].processes):
+            process.stop()
+
+
+def test_a_run_of_0_7_outlasts_the_upgrade_of_its_coordinator_and_of_its_site(
+    machines: tuple[Machine, Machine],
+) -> None:
+    coordinator, north = machines
+    public = ("--public", f"127.0.0.1:{free_port()}", "--listen", "127.0.0.1")
+    up = until(coordinator.keep_running("up", *public, "--site", "north"), "Ctrl-C stops")
+    shutil.copy(coordinator.folder / ".quorate/up/sites/north.invitation", north.folder)
+    write_site_images(north.folder / "images")
+    site = until(north.keep_running("join", "north.invitation", "images"), '"event": "ready"')
+    (coordinator.folder / "joint.yaml").write_text(EXPERIMENT)
+    coordinator.type("submit", "joint.yaml")
+    with until(site, "[joint:v3-north").frozen():  # so that the run cannot end
+        up.child.stop(WITHIN_S)
+    reached = last_version(site)
+
+    coordinator.source = ROOT
+    up = until(coordinator.keep_running("up", "--move-store"), "Ctrl-C stops")
+    assert "objects to SeaweedFS" in up.text and "warning" not in up.text
+    until(site, f"[joint:v{reached + 4}-north")  # the old site works for the new loop, without a restart
+    site.child.stop(WITHIN_S)
+    assert re.search(r"north +offline .* 0\.7\.0 ", coordinator.type("site", "list"))
+
+    north.source = ROOT
+    site = north.keep_running("join")
+    report = json.loads(coordinator.type("watch", "joint", "--json"))
+    assert (report["status"], report["version"]) == ("finished", VERSIONS)
+    assert report["ledger"]["north"]["accepted"] == VERSIONS
+    assert last_version(site) == VERSIONS - 1  # the upgraded site has trained the last one
+    assert "none missing (finished)" in coordinator.type("audit", "joint")
+    assert re.search(rf"north +online .* {re.escape(__version__)} ", coordinator.type("site", "list"))
+    assert re.search(r"^joint +logistic", north.type("ledger"), re.MULTILINE)
