@@ -33,7 +33,7 @@ def main(sets: Path, seeds: int) -> None:
         shares = (f"{100 * share:.1f}" for share in (fmean(found), min(found), doubted))
         rows.append([f"`{folder.name}`", f"{len(features):,}", str(len(labelled.images.classes)), *shares])
         means.append(fmean(found))
-    click.echo(markdown.table(HEAD, [*rows, ["mean", "", "", f"{100 * fmean(means):.1f}", "", ""]]))
+    click.echo(markdown.table(list(HEAD), [*rows, ["mean", "", "", f"{100 * fmean(means):.1f}", "", ""]]))
 
 
 def share_found(labelled: Labelled, features: torch.Tensor, seed: int) -> float:

@@ -16,8 +16,6 @@ from quorate.orchestrator.api.functions import read
 from quorate.orchestrator.reports.html import pictures
 from quorate.orchestrator.storage.run_folder import read_split
 from quorate.schemas.errors import ConfigError, DataError
-from quorate.workers.inference._answer import Answer
-from quorate.workers.inference.classifier import Classifier
 from tests.support.api_experiments import TOY
 from tests.support.dicom_files import dicom
 from tests.support.site_federation import command
@@ -88,11 +86,13 @@ def test_all_images_are_scored_as_scikit_learn_scores_the_predictions(model):
     assert json.loads(said("first", "later", "--json").stdout) == found.model_dump(mode="json")
 
 
+@pytest.mark.slow
 def test_a_run_an_export_and_an_adapter_get_the_same_scores(model):
-    Path("exported").mkdir()
-    for copy in ("exported/adapter.safetensors", "lone.safetensors"):
-        shutil.copy(model.adapter_file, copy)
-    found = [json.loads(said(name, "first", "--json").stdout) for name in ("first", "exported", "lone.safetensors")]
+    result = quorate.run(experiment("tiny", {"params": {"root": "first"}}, model="tiny"), verbose=False)
+    result.export("exported")
+    shutil.copy(result.adapter_file, "lone.safetensors")
+    found = [json.loads(said(name, "first", "--json").stdout) for name in ("tiny", "exported", "lone.safetensors")]
+    assert len(found[0]["seen"]["images"]) == 48
     assert found[0] == found[1] == found[2]
     shutil.rmtree("runs")
     assert "record of its run is not here" in " ".join(said("exported", "first").stdout.split())
@@ -173,6 +173,7 @@ def test_by_takes_any_column_and_cuts_numbers_at_their_quartiles(model):
     paths = files("later")[::-1]
     scanner = {path: ("GE", " ge", "Siemens", "")[i % 4] for i, path in enumerate(paths)}
     rows = [(path.relative_to(Path.cwd()), path.parent.name, scanner[path], 5 + i) for i, path in enumerate(paths)]
+    rows[0] = (*rows[0][:3], "n/a")
     table = write_table("later.csv", ("path", "label", "Scanner", "age"), rows)
     found = quorate.evaluate(model, table, by=["scanner", "age"]).by
     sizes = {value: part.images for value, part in found["scanner"].items()}
@@ -180,7 +181,7 @@ def test_by_takes_any_column_and_cuts_numbers_at_their_quartiles(model):
     own = [path for path in paths if scanner[path] == "Siemens"]
     expected = metrics.accuracy_score([path.parent.name for path in own], model.predict(own))
     assert found["scanner"]["Siemens"].accuracy.value == expected
-    assert list(found["age"]) == ["5 to 19", "20 to 34", "35 to 49", "50 to 64"]
+    assert list(found["age"]) == ["6 to 20", "21 to 35", "36 to 49", "50 to 64", "n/a"]
     with pytest.raises(ConfigError, match=r"no column 'sex'.*scanner, age, owner"):
         quorate.evaluate(model, table, by="sex")
 
@@ -209,19 +210,18 @@ def test_two_models_are_compared_on_the_same_images(model):
     assert same.gain.p == same.unseen_gain.p == 1
 
 
-def test_the_flags_of_a_model_are_counted(model, monkeypatch):
-    def with_flags(self, paths):
-        found = zip(paths, self.classify(paths), strict=True)
-        return (Answer(p, unfamiliar=path.stem == "0", unsure=bool(p.max() < 0.9)) for path, p in found)
-
-    p, truth = model.predict_proba(files("later")), np.repeat(range(3), 20)
-    answers = dict(zip(files("later"), model._classifier.classify(files("later")), strict=True))
-    monkeypatch.setattr(Classifier, "classify", lambda _, paths: (answers[path] for path in paths))
-    monkeypatch.setattr(Classifier, "_answers", with_flags)
-    flags, sure = quorate.evaluate(model, "later").scores.flags, p.max(axis=1) >= 0.9
-    assert (flags.unfamiliar.value, flags.answered.value) == (3 / 60, sure.mean()) and 0 < sure.mean() < 1
-    assert flags.error_when_answered.value == (p.argmax(axis=1) != truth)[sure].mean()
-    assert "It flags 5.0 %" in said("first", "later").stdout
+@pytest.mark.slow
+def test_the_flags_of_a_model_are_counted(model):
+    data = {"params": {"root": paint(Path("many"), 2, 200, noise=90)}}
+    wary = quorate.run(experiment("wary", data, evaluate={"error_rate": 0.15}), verbose=False)
+    Image.new("RGB", (32, 32)).save("later/blue/black.png")
+    answers, flags = wary.answers(files("later")), quorate.evaluate(wary, "later").scores.flags
+    wrong = [a["class"] != path.parent.name for a, path in zip(answers, files("later"), strict=True) if not a["unsure"]]
+    assert flags.unfamiliar.value == np.mean([answer["unfamiliar"] for answer in answers]) > 0
+    assert flags.answered.value == len(wrong) / 61 < 1 and flags.error_when_answered.value == np.mean(wrong)
+    printed = " ".join(said("wary", "later").stdout.split())
+    assert f"It flags {100 * flags.unfamiliar.value:.1f} %" in printed
+    assert f"It answers for {100 * len(wrong) / 61:.1f} %" in printed
 
 
 @pytest.mark.slow

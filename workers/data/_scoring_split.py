@@ -24,7 +24,7 @@ def learned_from(images: Images, record: SplitRecord) -> tuple[Mask, Mask]:
     Names of files do not count, because next month's `cat/1.png` is another image. The images need their `contents`.
     """
     uses = _Uses(record)
-    learned = set[str]().union(*(uses.keys[use] for use in LEARNED_FROM))
+    learned = set[str]().union(*(keys for use, keys in uses.keys.items() if use in LEARNED_FROM))
     contents, _, groups, copies = zip(*(_keys(images, i) for i in range(len(images))), strict=True)
     pictures = {copy for copy, content in zip(copies, contents, strict=True) if content in learned}
     same = np.array([copy in pictures for copy in copies])

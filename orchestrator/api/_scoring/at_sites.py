@@ -69,14 +69,14 @@ def scores_of(report: Report, events: Sequence[Event]) -> EvaluationAtSites:
         run=report.run,
         total=_accuracy(*map(sum, zip(*counts.values(), strict=True))) if counts else None,
         owners={owner: _accuracy(*own) for owner, own in counts.items()},
-        classes=[_of_class(c, place, list(predictions.values()), pairs) for place, c in enumerate(report.classes)],
-        without_scores=sorted(sites.keys() - {assigned(sites, owner) for owner in counts}),
+        classes=tuple(_of_class(c, place, [*predictions.values()], pairs) for place, c in enumerate(report.classes)),
+        without_scores=tuple(sorted(sites.keys() - {assigned(sites, owner) for owner in counts})),
         warnings=report.warnings,
     )
 
 
 def _accuracy(right: float, images: float, pairs: float) -> Accuracy:
-    return Accuracy(images=round(images), accuracy=_share(right, images, pairs))
+    return Accuracy(images=round(images), accuracy=_estimate(right, images, pairs))
 
 
 def _of_class(scores: ClassScores, place: int, predictions: Sequence[Predictions], pairs: float) -> ScoresOfClass:
@@ -95,8 +95,10 @@ def _of_class(scores: ClassScores, place: int, predictions: Sequence[Predictions
 
 
 def _share(hits: float, images: float, pairs: float) -> Estimate | None:
-    if images <= 0:
-        return None
+    return _estimate(hits, images, pairs) if images > 0 else None
+
+
+def _estimate(hits: float, images: float, pairs: float) -> Estimate:
     value = min(1.0, max(0.0, hits / images))  # the counts come from workers
     low, high = _grouped_wilson(value, images, pairs)
     return Estimate(value=value, low=low, high=high)

@@ -31,13 +31,12 @@ Column = Mapping[Path, str]
 def split_by(name: str, labelled: Labelled) -> dict[str, list[int]]:
     """The images that have each value of a column, with the values in order. Raises ConfigError, DataError."""
     texts = ["" if text in MISSING else normalise_name(text) for text in _texts(name, labelled)]
+    names = _number_names(texts)
     spelled = {reading(text): text for text in sorted(set(texts), reverse=True)}
-    names = _number_names(set(texts) - {""}) or {text: spelled[reading(text)] for text in sorted(texts, key=reading)}
-    if len(set(names.values())) > MOST_NUMBERS and (quarters := _quarters(texts)):
-        names = quarters
-    found: dict[str, list[int]] = {value or EMPTY: [] for text, value in names.items() if text}
+    names |= {text: spelled[reading(text)] for text in sorted(set(texts) - {"", *names}, key=reading)}
+    found: dict[str, list[int]] = {value: [] for value in names.values()}
     for place, text in enumerate(texts):
-        found.setdefault(names.get(text) or EMPTY, []).append(place)
+        found.setdefault(names.get(text, EMPTY), []).append(place)
     if len(found) > MOST_VALUES:
         message = f"the column {shorten(name)!r} has {len(found):,} different values"
         raise ConfigError(message, hint=f"take one with {MOST_VALUES} at most")
@@ -100,18 +99,13 @@ def _number(text: str) -> float | None:
     return number if isfinite(number) else None
 
 
-def _number_names(texts: set[str]) -> dict[str, str]:
-    """If all texts are numbers, each as its own name, in the order of their size; else empty."""
-    numbers = {text: number for text in texts if (number := _number(text)) is not None}
-    return {text: text for text in sorted(numbers, key=numbers.__getitem__)} if len(numbers) == len(texts) else {}
-
-
-def _quarters(texts: Sequence[str]) -> dict[str, str]:
-    """If all texts are numbers, the range of the quarter of the images that each falls in; else empty."""
-    ordered = list(_number_names(set(texts) - {""}))
-    if not ordered:
-        return {}
+def _number_names(texts: Sequence[str]) -> dict[str, str]:
+    """The row of each text that is a number, by size: the number itself, or the range of its quarter of the images."""
+    numbers = {text: number for text in sorted(set(texts)) if (number := _number(text)) is not None}
+    ordered = sorted(numbers, key=numbers.__getitem__)
+    if len(ordered) <= MOST_NUMBERS:
+        return {text: text for text in ordered}
     ranks = {text: rank for rank, text in enumerate(ordered)}
-    ends = np.quantile([ranks[text] for text in texts if text], [0.25, 0.5, 0.75], method="lower")
-    parts = [part for part in np.split(np.array(ordered), np.unique(ends) + 1) if len(part)]
-    return {str(text): f"{part[0]} to {part[-1]}" if len(part) > 1 else str(text) for part in parts for text in part}
+    ends = np.quantile([ranks[text] for text in texts if text in ranks], [0.25, 0.5, 0.75], method="lower")
+    parts = [part.tolist() for part in np.split(np.array(ordered), np.unique(ends) + 1)]
+    return {text: f"{part[0]} to {part[-1]}" if len(part) > 1 else text for part in parts for text in part}

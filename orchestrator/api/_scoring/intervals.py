@@ -27,14 +27,17 @@ EDGE = 1e-9
 """How close to 0 and 1 a bound of an AUC is looked for."""
 
 
-def share(hits: Mask, units: Indices, weights: Numbers | None = None) -> Estimate | None:
-    """The share of hits with Wilson's interval; None without images.
+def share_or_none(hits: Mask, units: Indices, weights: Numbers | None = None) -> Estimate | None:
+    """As `share`, but None without images."""
+    return share(hits, units, weights) if len(hits) else None
+
+
+def share(hits: Mask, units: Indices, weights: Numbers | None = None) -> Estimate:
+    """The share of hits among at least one image, with Wilson's interval.
 
     The number of trials is Kish's: it assumes that the images of a unit are all hits or all misses. It is lowered
     further if the units differ more than that allows, which weights can cause.
     """
-    if not len(hits):
-        return None
     value = float(np.average(hits, weights=weights))
     parts = np.full(len(hits), 1 / len(hits)) if weights is None else weights / weights.sum()
     trials = 1 / _sum_of_squares(parts, units)

@@ -4,11 +4,12 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from itertools import compress
 from statistics import fmean
+from typing import Any
 
 import numpy as np
 from sklearn.metrics import confusion_matrix
 
-from quorate.orchestrator.api._scoring.intervals import Mask, Numbers, auc, share
+from quorate.orchestrator.api._scoring.intervals import Mask, Numbers, auc, share, share_or_none
 from quorate.schemas._scored import Bin, Calibration, Estimate, Flags, Mistake, Scores, ScoresOfClass
 from quorate.schemas.class_scores import Cell
 from quorate.workers.data.images import Indices
@@ -45,7 +46,8 @@ class Answers:
 
     def take(self, chosen: Mask | list[int]) -> "Answers":
         """Only the answers for these images."""
-        return replace(self, **{name: x[chosen] for name, x in vars(self).items() if isinstance(x, np.ndarray)})
+        arrays: dict[str, Any] = {name: x[chosen] for name, x in vars(self).items() if isinstance(x, np.ndarray)}
+        return replace(self, **arrays)
 
 
 def scores(answers: Answers) -> Scores:
@@ -57,7 +59,7 @@ def scores(answers: Answers) -> Scores:
         images=len(answers.units),
         groups=len(np.unique(answers.units)),
         accuracy=share(answers.right, answers.units),
-        balanced_accuracy=share(answers.predicted[images, labels], answers.units[images], weights),
+        balanced_accuracy=share_or_none(answers.predicted[images, labels], answers.units[images], weights),
         auc=_mean([c.auc for c in classes if c.auc]),
         classes=classes,
         flags=_flags(answers),
@@ -112,9 +114,9 @@ def _of_class(answers: Answers, place: int) -> ScoresOfClass:
     return ScoresOfClass(
         name=answers.classes[place],
         images=int(has.sum()),
-        sensitivity=share(taken[has], units[has]),
-        specificity=share(~taken[~has], units[~has]),
-        precision=share(has[taken], units[taken]),
+        sensitivity=share_or_none(taken[has], units[has]),
+        specificity=share_or_none(~taken[~has], units[~has]),
+        precision=share_or_none(has[taken], units[taken]),
         auc=auc(has, answers.probabilities[:, place], units) if place < answers.known else None,
     )
 
@@ -131,5 +133,5 @@ def _flags(answers: Answers) -> Flags:
     return Flags(
         unfamiliar=None if answers.unfamiliar is None else share(answers.unfamiliar, units),
         answered=None if answered is None else share(answered, units),
-        error_when_answered=None if answered is None else share(~answers.right[answered], units[answered]),
+        error_when_answered=None if answered is None else share_or_none(~answers.right[answered], units[answered]),
     )
