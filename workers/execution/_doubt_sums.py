@@ -18,7 +18,7 @@ def with_doubt(
     results: Mapping[str, ClientResult], clients: Mapping[str, Evaluation], owners: Owners, experiment: Experiment
 ) -> dict[str, ClientResult]:
     """The results of these clients with their sums. The first one gets those that are added up over the task."""
-    changed = {}
+    changed: dict[str, ClientResult] = {}
     for client, found in clients.items():
         doubt = None if changed else _pooled(list(clients.values()), owners, experiment)
         own = _margins([found.test]) if experiment.evaluate.error_rate else None

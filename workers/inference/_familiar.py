@@ -115,7 +115,8 @@ class Distance(nn.Module):
     def is_blank(self, x: torch.Tensor) -> torch.Tensor:
         """(B, D) -> bool (B,)."""
         squares = (self.unit_parts(x)[:, None] - self.blank).square().sum(dim=2)
-        return squares.amin(dim=1) < NEARLY_BLANK * self.spreads.sum()
+        nearest: torch.Tensor = squares.amin(dim=1)
+        return nearest < NEARLY_BLANK * self.spreads.sum()
 
 
 def distance_of(model: Tensors, widths: Sequence[int]) -> Distance | None:
