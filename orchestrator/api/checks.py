@@ -32,7 +32,7 @@ from quorate.workers.data.images import UNREADABLE_HINT, Images
 from quorate.workers.data.owners import Owner, Owners, owners_of, read_images
 from quorate.workers.data.run_split import Splitter
 from quorate.workers.execution.site import shared_domains
-from quorate.workers.governance import _exposure, refusals
+from quorate.workers.governance import _announcement, _exposure, refusals
 from quorate.workers.models._base import Backbone
 from quorate.workers.pixels import image_files
 
@@ -99,6 +99,8 @@ def _what_leaves(site: SiteData, owners: Owners) -> Iterator[str]:
     domains = sorted({domain for names in shared_domains(owners, site).values() for domain in names})
     named = f"the domains {', '.join(domains)}" if domains else "no domain"
     yield f"names that runs learn: the classes and clients above, and {named}"
+    if _announcement.is_announcing(site.policy):
+        yield "after joining, this site tells the coordinator its classes before any run"
     yield "what leaves this site in a run:"
     yield from (f"- {item}" for item in DISCLOSURES)
     yield from (f"- the images themselves, to {url} (if the experiment names it)" for url in site.endpoints)

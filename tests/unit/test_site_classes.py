@@ -5,6 +5,7 @@ from types import SimpleNamespace
 import pytest
 
 from quorate.infra.sites import _classes
+from quorate.orchestrator.api.checks import _what_leaves
 from quorate.orchestrator.api.findings import Findings
 from quorate.orchestrator.cli.site_checks import _compare_classes
 from quorate.orchestrator.reports.ledger_text import details
@@ -57,7 +58,7 @@ def test_check_warns_only_if_it_knows_all_sites_and_of_a_class_that_the_run_woul
     assert refusal.startswith("south cannot take part") and LINE in refusal
 
 
-@pytest.mark.parametrize("policy", [{}, {"approve": True}, {"per_class": False}])
+@pytest.mark.parametrize("policy", [{}, {"approve": True}, {"per_class": False}, {"min_count": 5}, {"methods": []}])
 def test_a_site_announces_its_classes_if_its_policy_allows_and_writes_that_into_its_ledger(
     policy, tmp_path, monkeypatch
 ):
@@ -66,6 +67,12 @@ def test_a_site_announces_its_classes_if_its_policy_allows_and_writes_that_into_
     _announcement.announce_classes("", "north", site_in(tmp_path, per_class=1, policy=policy).data, ["red"])
     lines = [line for record in ledger_of(tmp_path) for line in details(record)]
     assert (sent, lines) == (([b"[]"], []) if policy else ([b'["red"]'], ["classes: red"]))
+
+
+@pytest.mark.parametrize("policy", [{}, {"approve": True}])
+def test_a_site_is_told_of_the_announcement_before_it_joins(policy, tmp_path):
+    said = _what_leaves(site_in(tmp_path, per_class=1, policy=policy).data, SimpleNamespace(clients={}, held_out={}))
+    assert any("before any run" in line for line in said) == (not policy)
 
 
 @pytest.mark.parametrize("text", ['["cat", "do', "7", '["' + "x" * 300_000 + '"]'], ids=["truncated", "wrong", "huge"])

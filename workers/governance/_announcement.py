@@ -6,6 +6,7 @@ from datetime import UTC, datetime
 from quorate.infra.sites._classes import NAMES, announce
 from quorate.schemas.base import digest
 from quorate.schemas.experiment import SiteData
+from quorate.schemas.policy import Policy
 from quorate.schemas.site_records import SentRecord
 from quorate.workers.governance.ledger import Ledger
 
@@ -13,13 +14,18 @@ RUN = "join"
 """What the ledger has in place of the name of a run."""
 
 
-def announce_classes(url: str, name: str, site: SiteData, classes: Sequence[str]) -> None:
-    """Send the names, or else an empty list, which withdraws earlier ones. Raises LedgerError.
+def is_announcing(policy: Policy) -> bool:
+    """Whether the names may leave before a run. Otherwise only the runs that the site works for learn them.
 
-    A site that approves each experiment, or keeps its scores per class, names its classes only to the runs that it
-    works for.
+    With a `min_count`, a site refuses some runs so as not to show a small class. An empty list allows no run at all.
     """
-    names = tuple(classes) if site.policy.per_class and not site.policy.approve else ()
+    allows_runs = () not in (policy.methods, policy.backbones)
+    return allows_runs and policy.per_class and policy.min_count == 1 and not policy.approve
+
+
+def announce_classes(url: str, name: str, site: SiteData, classes: Sequence[str]) -> None:
+    """Send the names, or else an empty list, which withdraws earlier ones. Raises LedgerError."""
+    names = tuple(classes) if is_announcing(site.policy) else ()
     sent = NAMES.dump_json(names)
     if names:
         record = SentRecord(
