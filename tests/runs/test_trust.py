@@ -4,6 +4,7 @@ import csv
 import math
 from dataclasses import replace
 from pathlib import Path
+from unittest.mock import MagicMock, Mock
 
 import numpy as np
 import pytest
@@ -19,6 +20,7 @@ from quorate.orchestrator.storage.journal import read_journal
 from quorate.schemas.evaluations import Evaluations
 from quorate.workers.execution import _copy_search
 from quorate.workers.governance.kept_results import KeptResults
+from quorate.workers.own_model import OutOfTime
 from tests.support.site_federation import TOY, Federation, command
 from tests.support.toys import paint
 
@@ -78,6 +80,13 @@ def test_variants_without_names_raise_an_alarm_with_true_examples(kind, original
     assert np.mean([origins[test] == origins[copy] for test, copy in pairs]) > 0.9
 
 
+def test_a_video_is_found_although_one_of_its_frames_has_another_label():
+    for file in {number: Path(file) for file, number in draw("images", "frames", 12).items()}.values():
+        file.rename(Path("images", {"cat": "dog", "dog": "cat"}[file.parent.name], file.name))
+    copies = run().details.trust.near_copies
+    assert copies.is_inflated and copies.found > 0.7 * copies.searched
+
+
 def test_independent_pictures_raise_none_and_a_run_that_may_stop_early_searches_once(monkeypatch):
     draw("images", "independent", 96)
     search, calls = _copy_search.feature_points, []
@@ -114,6 +123,16 @@ def test_a_search_that_runs_out_of_time_reports_nothing_and_the_run_finishes(mon
     monkeypatch.setattr(_copy_search.CopySearch, "of", lambda *given: replace(of(*given), due=-math.inf))
     report = run(TOY).details
     assert report.status == "finished" and report.trust is None
+
+
+def test_a_search_that_is_late_stops_encoding_the_other_owners(monkeypatch):
+    monkeypatch.setattr(_copy_search, "IMAGES_AT_ONCE", 4)
+    monkeypatch.setattr(_copy_search, "_check_time", Mock(side_effect=[None, OutOfTime]))
+    owners, resources = [Mock(images="ab") for _ in range(6)], Mock()
+    resources.encode.return_value, resources.examples.return_value = 0, (MagicMock(), 0)
+    with pytest.raises(OutOfTime):
+        list(_copy_search.CopySearch("r", Mock(), resources, owners)._embeddings(owners, until=0))
+    assert [call.args[1] for call in resources.encode.call_args_list] == [owners[:2]]
 
 
 def test_the_largest_owner_is_named_and_personal_models_do_not_hide_the_joint_one():

@@ -50,6 +50,13 @@ def test_a_small_class_is_no_leak_and_neither_are_copies_with_another_label():
     assert found_share(features, labels=torch.arange(len(video)) % 8) == 0
 
 
+def test_a_video_is_found_if_its_frames_lie_in_several_domains():
+    features, _, labels = videos(8, 8)
+    frame = torch.arange(len(labels))
+    images = Labelled(labels, kinds=4 * labels + frame % 4, is_learned=frame % 5 > 0)
+    assert (near_copies(feature_points(features), images, frame[::5]) >= 0).all()
+
+
 def test_too_few_or_equal_images_have_no_near_copies():
     features, _, labels = videos(6, 4)
     assert found_share(features, labels) == 0

@@ -23,6 +23,10 @@ RARITY_OF_PAIR, RARITY = 20, 8
 """Among independent images that vary in m dimensions, one in g ** m has a gap of g. A gap must be this rare. Two images
 are close by chance more often than three."""
 
+PURITY_OF_PIXELS = 0.8
+"""The share of a cluster of thumbnails that must have the test image's class: some frames of a video may have another
+label. A cluster of features must be pure, because there the kinds of pictures form mixed clusters too."""
+
 OUTER = 12
 """The dimension around an image is estimated from its neighbours beyond this rank."""
 
@@ -83,10 +87,11 @@ def pixel_points(grey: torch.Tensor) -> torch.Tensor:
     return functional.normalize(points.flatten(1), dim=1, eps=1.0)  # a flat picture stays at zero
 
 
-def near_copies(points: torch.Tensor, images: Labelled, queries: torch.Tensor) -> torch.Tensor:
+def near_copies(points: torch.Tensor, images: Labelled, queries: torch.Tensor, purity: float = 1.0) -> torch.Tensor:
     """For each query the position of a near copy that is learned from, or -1.
 
     points: (N, D). queries: positions of test images. For a given number of these, the time is linear in N.
+    purity: the share of a cluster that must have the query's class.
     """
     found = torch.full_like(queries, -1)
     if len(points) < NEIGHBOURS:
@@ -102,7 +107,9 @@ def near_copies(points: torch.Tensor, images: Labelled, queries: torch.Tensor) -
             nearest = others[distances.topk(NEIGHBOURS - 1, largest=False).indices]
             trees = _grow(points, torch.cat([chosen[:, None], nearest], dim=1))
             largest = kind_sizes[images.kinds[chosen]] / (2 * step)  # a whole class is a cluster too, and no leak
-            copies = _in_cluster(trees, images, _is_apart(trees, is_thinned=step > 1) & (largest[:, None] >= _SIZES))
+            is_small = _count_alike(trees, images.kinds) <= largest[:, None]
+            is_pure = _count_alike(trees, images.labels) >= purity * _SIZES
+            copies = _in_cluster(trees, images, _is_apart(trees, is_thinned=step > 1) & is_small & is_pure)
             found[part] = torch.where(found[part] < 0, copies, found[part])
         step *= THINNING
     return found
@@ -159,10 +166,15 @@ def _is_apart(trees: _Trees, *, is_thinned: bool) -> torch.Tensor:
     return is_rare & (gaps > GAP)
 
 
+def _count_alike(trees: _Trees, values: torch.Tensor) -> torch.Tensor:
+    """For each tree and each of `_SIZES`, how many of its images have the query's value, the query included."""
+    return (values[trees.order[:, :-1]] == values[trees.order[:, :1]]).cumsum(dim=1)[:, 1:]
+
+
 def _in_cluster(trees: _Trees, images: Labelled, is_cluster: torch.Tensor) -> torch.Tensor:
-    """For each tree its first learned image, if that lies in a cluster with only the query's class; else -1."""
+    """For each tree its first learned image of the query's class, if that lies in a cluster with it; else -1."""
     joined = trees.order[:, 1:-1]
-    is_pure = (images.labels[joined] == images.labels[trees.order[:, :1]]).cummin(dim=1).values
-    has_learned = images.is_learned[joined].cummax(dim=1).values
-    first_learned = joined.gather(1, has_learned.int().argmax(dim=1, keepdim=True))[:, 0]
-    return torch.where((is_cluster & is_pure & has_learned).any(dim=1), first_learned, -1)
+    is_copy = images.is_learned[joined] & (images.labels[joined] == images.labels[trees.order[:, :1]])
+    has_copy = is_copy.cummax(dim=1).values
+    first_copy = joined.gather(1, has_copy.int().argmax(dim=1, keepdim=True))[:, 0]
+    return torch.where((is_cluster & has_copy).any(dim=1), first_copy, -1)

@@ -25,7 +25,15 @@ from quorate.infra.files import write_whole
 from quorate.schemas._trust import ACCURACY_OF_OTHERS, FOUND, SEARCHED, USUAL_SHARE, CopyCounts, examples_file
 from quorate.schemas.errors import DataError
 from quorate.schemas.messages import ClientResult, Task
-from quorate.workers.data._near_copies import NEIGHBOURS, Labelled, evenly, feature_points, near_copies, pixel_points
+from quorate.workers.data._near_copies import (
+    NEIGHBOURS,
+    PURITY_OF_PIXELS,
+    Labelled,
+    evenly,
+    feature_points,
+    near_copies,
+    pixel_points,
+)
 from quorate.workers.data.owners import Owner
 from quorate.workers.data.path_list import PathList
 from quorate.workers.data.thumbnails import _OUTLINE_SIDE, BATCH, Thumbnails
@@ -38,7 +46,8 @@ from quorate.workers.setting import Setting
 MOST_SEARCHED = 1000
 """Of more test images only a sample is searched, so the time is linear in the number of images."""
 
-OWNERS_AT_ONCE = 256
+IMAGES_AT_ONCE = 1024
+"""Small owners are encoded together until they have so many images. The time is checked in between."""
 
 Copies = Mapping[str, str | None]
 """For the file of each searched test image, that of a near copy."""
@@ -100,14 +109,13 @@ class CopySearch:
         found = near_copies(feature_points(torch.cat(list(self._embeddings(owners, until)))), images, queries)
         if contents := [content for owner in owners for content in owner.images.contents]:
             with suppress(OutOfTime):  # only a cache without the outlines needs long
-                by_pixels = near_copies(self._pixel_points(contents, files, until), images, queries)
+                by_pixels = near_copies(self._pixel_points(contents, files, until), images, queries, PURITY_OF_PIXELS)
                 found = torch.where(by_pixels < 0, found, by_pixels)
         pairs = zip(queries.tolist(), found.tolist(), strict=True)
         return {files[query]: None if copy < 0 else files[copy] for query, copy in pairs}
 
     def _embeddings(self, owners: Sequence[Owner], until: float) -> Iterator[torch.Tensor]:
-        for start in range(0, len(owners), OWNERS_AT_ONCE):
-            batch = owners[start : start + OWNERS_AT_ONCE]
+        for batch in _batches(owners):
             _check_time(until)
             self.encodes += self.resources.encode(self.setting, batch)
             for owner in batch:
@@ -138,6 +146,17 @@ class CopySearch:
                 write_whole(file, text.getvalue().encode(errors="surrogateescape"))
         if CopyCounts(searched=len(copies), found=len(pairs)).exceeds(USUAL_SHARE):
             log.warning("test images have near copies in training", found=len(pairs), of=len(copies), table=str(file))
+
+
+def _batches(owners: Sequence[Owner]) -> Iterator[list[Owner]]:
+    batch, images = list[Owner](), 0
+    for owner in owners:
+        batch.append(owner)
+        images += len(owner.images)
+        if images >= IMAGES_AT_ONCE:
+            yield batch
+            batch, images = [], 0
+    yield batch
 
 
 def _metrics(copies: Copies, owner: Owner, right: torch.Tensor) -> dict[str, float]:
