@@ -16,7 +16,7 @@ NEAR_COPY_METRICS = SEARCHED, FOUND, ACCURACY_OF_OTHERS = "copies_searched", "ne
 """What an owner reports: for how many test images a near copy was sought, how many have one, and the accuracy on the
 other searched ones."""
 
-USUAL_SHARE, USUAL_SHARE_OF_OWNER = 0.12, 0.25
+USUAL_SHARE, USUAL_SHARE_OF_OWNER = 0.15, 0.25
 """The shares of test images with a near copy that harmless look-alikes can explain: in all, and at a single owner."""
 
 

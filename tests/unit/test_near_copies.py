@@ -84,7 +84,8 @@ def test_an_alarm_needs_clearly_more_than_look_alikes_explain_in_all_or_at_one_o
     def verdict(**owners):
         return NearCopies.of({name: CopyCounts(found=f, searched=n) for name, (f, n) in owners.items()})
 
-    assert not verdict(a=(16, 100)).is_inflated and verdict(a=(19, 100)).is_inflated  # 12 + 1.96 * 3.25
+    assert not verdict(a=(21, 100)).is_inflated and verdict(a=(23, 100)).is_inflated  # 15 + 1.96 * 3.57
+    assert not verdict(icons=(74, 479)).is_inflated and verdict(brain_mri=(35, 162)).is_inflated
     assert not verdict(a=(2, 2)).is_inflated
     one = verdict(large=(20, 900), small=(18, 20))
     assert one.is_inflated and list(one.owners) == ["small"]
