@@ -182,22 +182,24 @@ class Doubt(Frozen):
 
     temperature: divides the logits. calibrating: the validation images that have chosen it.
     unfamiliar_from: the least distance of an unfamiliar image.
-    error_rate: the one to keep. certifying: the answers that decide where the model can keep it, or any other.
-    left_out: the number of owners whose answers are not among these. No promise holds for their images.
+    error_rate: the one to keep. first_sure_bin: the lowest bin of margins in which it holds; None if there is none.
+    certifying: the number of images that decide this. Their margins would show which they are, so none is kept.
+    left_out: the number of owners without such images. No promise holds for their images.
     """
 
     temperature: float = Field(default=1.0, ge=TEMPERATURES[0], le=TEMPERATURES[-1])
     calibrating: int = Field(default=0, ge=0, exclude_if=operator.not_)
     unfamiliar_from: float | None = Field(default=None, ge=0, exclude_if=lambda value: value is None)
     error_rate: ErrorRate | None = Field(default=None, exclude_if=operator.not_)
-    certifying: Margins = Field(default=Margins(), exclude_if=lambda margins: not margins.answered())
+    first_sure_bin: int | None = Field(default=None, ge=-LAST_BIN, le=LAST_BIN, exclude_if=lambda value: value is None)
+    certifying: int = Field(default=0, ge=0, exclude_if=operator.not_)
     left_out: int = Field(default=0, ge=0, exclude_if=operator.not_)
 
-    @property
-    def first_sure_bin(self) -> int | None:
-        """The lowest bin of a sure answer; None if there is none, or no error rate."""
+    def certified(self, error_rate: float, margins: Margins) -> Self:
+        """The same with the promise that these answers allow."""
         highest = math.floor(BINS_PER_DOUBLING * math.log2(WIDEST_MARGIN * self.temperature))
-        return None if self.error_rate is None else self.certifying.first_sure_bin(self.error_rate, highest)
+        promise = {"error_rate": error_rate, "first_sure_bin": margins.first_sure_bin(error_rate, highest)}
+        return self.model_copy(update=promise | {"certifying": margins.answered()})
 
     @property
     def least_margin(self) -> float | None:
@@ -212,7 +214,7 @@ class Doubt(Frozen):
         """Why the model is unsure of every image; empty if it is not."""
         if self.error_rate is None or self.least_margin != math.inf:
             return ""
-        has, needs, rate = self.certifying.answered(), fewest_images(self.error_rate), f"{100 * self.error_rate:g} %"
+        has, needs, rate = self.certifying, fewest_images(self.error_rate), f"{100 * self.error_rate:g} %"
         if has < needs:
             return f"an error rate of {rate} needs {needs} or more independent images to certify it, and {has} came"
         return f"the {has} images that were set aside do not prove an error rate of {rate}"

@@ -15,20 +15,22 @@ class ReportedDoubt:
     evaluations: Evaluations
     version: int
 
-    def for_model(self) -> Doubt | None:
-        """What the adapter file keeps; None if nobody has reported sums, and no error rate is asked for."""
+    def for_model(self, error_rate: float | None = None) -> Doubt | None:
+        """What the adapter file keeps; None if nobody has reported sums, and no error rate is asked for.
+
+        error_rate: in place of the run's.
+        """
         spec = self.evaluations.spec
-        if not (self._sums or spec.get("error_rate")):
+        if not ((rate := error_rate or spec.get("error_rate")) or self._sums):
             return None
         validation = Confidence.total([sums.validation for sums in self._sums])
-        return Doubt(
+        doubt = Doubt(
             temperature=1.0 if spec.get("thresholds") else validation.temperature(),  # thresholds are chosen without it
             calibrating=0 if spec.get("thresholds") else validation.images,
             unfamiliar_from=None if self._first_unfamiliar is None else _doubt.lower_edge(self._first_unfamiliar),
-            error_rate=spec.get("error_rate"),
-            certifying=Margins.total([sums.certifying for sums in self._sums]),
             left_out=len(self._left_out),
         )
+        return doubt.certified(rate, Margins.total([sums.certifying for sums in self._sums])) if rate else doubt
 
     def for_report(self) -> Reliability | None:
         """What that does to the test images."""
@@ -43,7 +45,7 @@ class ReportedDoubt:
             temperature=doubt.temperature,
             unfamiliar=self._unfamiliar_share(),
             error_rate=doubt.error_rate,
-            certifying=doubt.certifying.answered(),
+            certifying=doubt.certifying,
             left_out=self._left_out,
             no_promise=doubt.why_no_promise,
             answers=self._answers(doubt),

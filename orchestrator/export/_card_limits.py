@@ -50,7 +50,6 @@ def _promise(doubt: Doubt) -> str:
     return (
         f"It is `unsure` where it cannot keep an error rate of {100 * doubt.error_rate:g} %. That rate holds with "
         f"{100 * CERTAINTY:g} % certainty for the images of {owners}, taken together. It rests on "
-        f"{doubt.certifying.answered():,} images that did not choose the model, one of each patient or other group, so "
-        "all groups weigh the same. It need not hold for each owner or each class. The adapter holds a histogram of "
-        "how clear the answers to these images were, which can hint at whether an image was among them."
+        f"{doubt.certifying:,} images that did not choose the model, one of each patient or other group, so "
+        "all groups weigh the same. It need not hold for each owner or each class."
     )

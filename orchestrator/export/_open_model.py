@@ -11,7 +11,11 @@ from quorate.orchestrator.export import _backbone_copy
 from quorate.orchestrator.export.client_model import chosen, has_personal_models
 from quorate.orchestrator.export.result_lookup import Wanted, find_result
 from quorate.orchestrator.storage import run_folder
-from quorate.workers.inference.adapter_file import Adapter, _with_error_rate, with_weights
+from quorate.orchestrator.storage.journal import read_journal
+from quorate.schemas._reliability import ReportedDoubt
+from quorate.schemas.errors import ConfigError
+from quorate.schemas.evaluations import Evaluations
+from quorate.workers.inference.adapter_file import Adapter, with_weights
 from quorate.workers.inference.classifier import Classifier, classifier
 from quorate.workers.models._unavailable import WeightsUnavailable
 
@@ -58,8 +62,8 @@ def model_at(
     plugins: Collection[str] | None, error_rate: float | None,
 ) -> Opened:  # fmt: skip
     """The model in a file or folder on this disk. The arguments are those of `chosen`. Raises ConfigError."""
-    adapter = _with_error_rate(chosen(path, group, client, plugins, site), error_rate)
     folder, cache = run_folder.find_adapter(path).parent, settings.read().cache
+    adapter = _with_error_rate(chosen(path, group, client, plugins, site), error_rate, folder)
     try:
         model = classifier(with_weights(adapter, weights), cache, plugins)
     except WeightsUnavailable:
@@ -67,6 +71,23 @@ def model_at(
             raise
         model = classifier(on_copy, cache, plugins)
     return Opened(model, adapter, folder, tuple(_notes(model, plugins)))
+
+
+def _with_error_rate(adapter: Adapter, error_rate: float | None, folder: Path) -> Adapter:
+    """The adapter with another error rate, by the journal in its folder. None keeps its own. Raises ConfigError."""
+    facts = adapter.facts
+    if error_rate is None or (facts.doubt and facts.doubt.error_rate == error_rate):
+        return adapter
+    if not 0 < error_rate < 1:
+        raise ConfigError(f"the error rate {error_rate:g} is not between 0 and 1", hint="write 0.05 for 5 %")
+    if facts.doubt is None or facts.doubt.error_rate is None:
+        hint = f"train with evaluate.error_rate: {error_rate:g}, and name neither a client nor visitors"
+        raise ConfigError("no images were set aside to certify an error rate of this model", hint=hint)
+    if not ((folder / run_folder.REPORT).is_file() and (events := read_journal(folder))):
+        hint = f"name the folder of run {facts.run}, or export it again with --error-rate"
+        raise ConfigError(f"this copy of the model has only the error rate {facts.doubt.error_rate:g}", hint=hint)
+    doubt = ReportedDoubt(Evaluations(events), facts.version).for_model(error_rate)
+    return Adapter(facts.model_copy(update={"doubt": doubt}), adapter.tensors)
 
 
 def _notes(model: Classifier, plugins: Collection[str] | None) -> Iterator[str]:

@@ -2,6 +2,7 @@
 
 import json
 import runpy
+import shutil
 import sys
 from dataclasses import replace
 from pathlib import Path
@@ -162,6 +163,17 @@ def test_another_rate_needs_no_new_run(result):
     assert "unsure of every image" in said and "2302 or more" in " ".join(said.split())
     with pytest.raises(ConfigError, match=r"write 0\.05 for 5 %"):
         answered(5)
+
+
+def test_the_adapter_file_has_no_margins_and_so_only_its_own_rate(result):
+    shutil.copyfile(result.adapter_file, "lone.safetensors")
+    kept = read_adapter(Path("lone.safetensors")).facts.doubt.model_dump()
+    assert all(isinstance(value, int | float) for value in kept.values())
+    same, other = (
+        command("predict", "lone.safetensors", "black.png", "--plugin", TOY, "--error-rate", rate)
+        for rate in ("0.1", "0.2")
+    )
+    assert same.exit_code == 0 and "only the error rate 0.1" in str(other.exception)
 
 
 def test_a_personal_model_notices_unfamiliar_images_and_promises_nothing(result):

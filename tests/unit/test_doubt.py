@@ -59,10 +59,10 @@ def test_the_binomial_probability_is_scipys(errors, images, rate):
 
 
 def test_five_percent_need_45_right_answers():
-    few, enough = (Doubt(error_rate=0.05, certifying=Margins(right={16: n})) for n in (44, 45))  # 0.95^45 < 0.1
+    few, enough = (Doubt().certified(0.05, Margins(right={16: n})) for n in (44, 45))  # 0.95^45 < 0.1
     assert few.least_margin == math.inf and "needs 45 or more independent images" in few.why_no_promise
     assert enough.least_margin == 2 and not enough.why_no_promise
-    wrong = Doubt(error_rate=0.05, certifying=Margins(right={16: 90}, wrong={16: 10}))
+    wrong = Doubt().certified(0.05, Margins(right={16: 90}, wrong={16: 10}))
     assert wrong.least_margin == math.inf and "do not prove" in wrong.why_no_promise
 
 
@@ -71,7 +71,7 @@ def test_the_true_error_rate_exceeds_the_promise_in_at_most_a_tenth_of_the_draws
     probabilities, errors, shares = logits.softmax(dim=1), [], []
     risks = 1 - probabilities.amax(dim=1)
     for some in torch.arange(60_000).view(200, 300):
-        doubt = Doubt(error_rate=0.05, certifying=_margins([Scored(logits[some], y[some])]))
+        doubt = Doubt().certified(0.05, _margins([Scored(logits[some], y[some])]))
         sure = ~Flags(doubt, None)(logits[:6000], probabilities[:6000])["unsure"]
         errors.append(float(risks[:6000][sure].mean().nan_to_num(0)))
         shares.append(float(sure.float().mean()))
@@ -82,7 +82,7 @@ def test_the_true_error_rate_exceeds_the_promise_in_at_most_a_tenth_of_the_draws
 def test_the_flag_agrees_with_the_counts_at_any_temperature(temperature):
     logits, y = honest(2000)
     counted = _margins([Scored(logits, y)])
-    flags = Flags(Doubt(temperature=temperature, error_rate=0.05, certifying=counted), None)
+    flags = Flags(Doubt(temperature=temperature).certified(0.05, counted), None)
     sure = ~flags(logits, (logits / temperature).softmax(dim=1))["unsure"]
     assert 0 < int(sure.sum()) == counted.answered(counted.first_sure_bin(0.05)) < 2000
 
@@ -90,9 +90,9 @@ def test_the_flag_agrees_with_the_counts_at_any_temperature(temperature):
 def test_a_model_with_huge_logits_answers_what_its_report_says():
     logits = torch.tensor([[300.0, 0.0], [150.0, 0.0], [2.0, 0.0]]).repeat(60, 1)
     y = torch.tensor([0, 0, 1]).repeat(60)
-    doubt = Doubt(error_rate=0.05, certifying=_margins([Scored(logits, y)]))
+    doubt = Doubt().certified(0.05, _margins([Scored(logits, y)]))
     assert Flags(doubt, None)(logits, logits.softmax(dim=1))["unsure"].tolist() == y.bool().tolist()
-    assert doubt.certifying.answered(doubt.first_sure_bin) == 120
+    assert _margins([Scored(logits, y)]).answered(doubt.first_sure_bin) == 120
     assert Flags(doubt, None)(logits, torch.full((1, 2), math.nan))["unsure"].all()
 
 

@@ -104,20 +104,6 @@ def with_weights(adapter: Adapter, weights: Path | None) -> Adapter:
     return Adapter(adapter.facts.model_copy(update={"backbone": backbone}), adapter.tensors)
 
 
-def _with_error_rate(adapter: Adapter, error_rate: float | None) -> Adapter:
-    """The adapter with another error rate than that of its run. None keeps that one. Raises ConfigError."""
-    if error_rate is None:
-        return adapter
-    if not 0 < error_rate < 1:
-        raise ConfigError(f"the error rate {error_rate:g} is not between 0 and 1", hint="write 0.05 for 5 %")
-    doubt = adapter.facts.doubt
-    if doubt is None or doubt.error_rate is None:
-        hint = f"train with evaluate.error_rate: {error_rate:g}, and name neither a client nor visitors"
-        raise ConfigError("no images were set aside to certify an error rate of this model", hint=hint)
-    facts = adapter.facts.model_copy(update={"doubt": doubt.model_copy(update={"error_rate": error_rate})})
-    return Adapter(facts, adapter.tensors)
-
-
 def serialise(facts: AdapterFacts, tensors: Tensors) -> bytes:
     """The bytes of an adapter file: the tensors, with the facts as metadata."""
     fields = {name: json.dumps(value, ensure_ascii=False) for name, value in facts.model_dump(mode="json").items()}
