@@ -25,7 +25,7 @@ class CopyCounts(Frozen):
 
     searched: NonNegativeInt = Field(description="test images for which a near copy was sought")
     found: NonNegativeInt = Field(description="those that have one")
-    accuracy_of_others: Share | None = Field(None, description="on the searched images without one, 0 to 1")
+    accuracy_of_others: Share | None = Field(default=None, description="on the searched images without one, 0 to 1")
 
     def exceeds(self, share: float, tests: int = 1) -> bool:
         """Whether clearly more than this share has a near copy. tests: how many such questions are asked at once."""

@@ -139,8 +139,9 @@ def tables(table: results.Table) -> Iterator[str]:
     names = [*table.columns, "mean"]
     accuracy, *confidences = (table.means(PLAIN, name) for name in ("accuracy", "uncalibrated", "confidence"))
     gaps = [[abs(c - a) for c, a in zip(some[:-1], accuracy, strict=False)] for some in confidences]
-    columns = [accuracy, *confidences, *([*gap, sum(gap) / len(gap)] for gap in gaps)]
-    head = ["set", "accuracy", "confidence before", "confidence", "gap before", "gap"]
+    gaps += [[_gap_of_runs(table, name, kind) for name in table.columns] for kind in ("uncalibrated", "confidence")]
+    columns = [accuracy, confidences[1], *([*gap, sum(gap) / len(gap)] for gap in gaps)]
+    head = ["set", "accuracy", "confidence", "gap before", "gap", "of one run, before", "of one run"]
     yield markdown.table(head, [[name, *(f"{c[i]:.1f}" for c in columns)] for i, name in enumerate(names)])
     shares = [table.means(PLAIN, name) for name in ("others", "own", "black")]
     aucs = [table.means(PLAIN, f"member_{name}") for name in ("distance", "reference", "mean")]
@@ -148,6 +149,12 @@ def tables(table: results.Table) -> Iterator[str]:
     yield markdown.table(["set", "other sets", "own", "black", "AUC 1", "AUC 2", "AUC 3"], rows)
     head = ["set", "runs", "with a promise", "answered in %", "wrong among them in %", "runs above 5 %", "accuracy"]
     yield markdown.table(head, [_promises(table, name) for name in table.columns])
+
+
+def _gap_of_runs(table: results.Table, name: str, kind: str) -> float:
+    """The mean gap in points, if each run's sign is dropped first."""
+    runs = [run.numbers for run in table.runs if (run.row, run.column) == (PLAIN, name)]
+    return 100 * sum(abs(run[kind] - run["accuracy"]) for run in runs) / len(runs)
 
 
 def _promises(table: results.Table, name: str) -> list[str]:

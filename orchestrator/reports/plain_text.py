@@ -209,7 +209,8 @@ def closing_lines(report: Report) -> str:
     ]
     texts = " --text TEXT --text TEXT" if report.objective == "captions" else ""
     said = f"accuracy from zero-shot to version {report.version}: {listed(changes, MOST_CHANGES)}"
-    client = " --client NAME" if report.benefit and report.benefit.mean.personal is not None else ""
+    promises = report.reliability and report.reliability.error_rate  # only the joint model keeps that rate
+    client = " --client NAME" if report.benefit and report.benefit.mean.personal is not None and not promises else ""
     then = f"next: quorate predict {report.run} IMAGES{texts}{client}, or quorate report {report.run} --html"
     return "\n".join([*([said] if changes else []), *verdicts(report), then])
 

@@ -1,7 +1,4 @@
-"""The page of a run as people see it: opened from disk in a browser, and printed.
-
-Leaves docs/images/report.png when QUORATE_SCREENSHOTS is set (`make screenshots`).
-"""
+"""The page of a run as people see it: opened from disk in a browser, and printed."""
 
 import os
 import re
@@ -11,21 +8,16 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 import pytest
-from playwright.sync_api import Browser, FloatRect, Page, ViewportSize, expect
+from playwright.sync_api import Browser, Page, ViewportSize, expect
 
 from quorate.orchestrator.reports.html import page as pages
 from tests.support import fork_server
 from tests.support.page_data import EVENTS, HOSTILE, SECTIONS, renamed, told
 
 ROOT = Path(__file__).parents[2]
-SCREENSHOT = ROOT / "docs" / "images" / "report.png"
 QUORATE = [sys.executable, "-m", "quorate.orchestrator.cli.app"]
-FEW = (
-    () if os.environ.get("QUORATE_SCREENSHOTS") else ("--set", "rounds.versions=8", "--set", "data.params.per_class=10")
-)
+FEW = ("--set", "rounds.versions=8", "--set", "data.params.per_class=10")
 LAPTOP = ViewportSize(width=1280, height=800)
-FIRST = FloatRect(x=0, y=0, width=1280, height=1605)
-"""What of the page the screenshot shows: down to the plot of who was in."""
 A4 = ViewportSize(width=round((210 - 2 * 14) / 25.4 * 96), height=1000)
 """What is left between the margins of the page's own @page rule, in CSS pixels."""
 TOO_WIDE = (
@@ -90,7 +82,11 @@ def page(browser: Browser, heard: Heard) -> Iterator[Page]:
 
 def test_it_opens_from_disk_with_every_section_and_asks_for_nothing_else(page: Page, heard: Heard, file: Path) -> None:
     page.goto(file.as_uri())
-    assert {str(h.get_attribute("id")) for h in page.locator("h2").all()} == SECTIONS | {"classes", "joining"}
+    assert {str(h.get_attribute("id")) for h in page.locator("h2").all()} == SECTIONS | {
+        "classes",
+        "joining",
+        "reliability",
+    }
     plots = page.locator("figure svg").all()
     assert len(plots) == 10, "one of them is the confusion matrix"
     for plot in plots:
@@ -98,8 +94,6 @@ def test_it_opens_from_disk_with_every_section_and_asks_for_nothing_else(page: P
     expect(page.locator("#ledger ~ table").first.locator("tbody tr")).to_have_count(12)
     assert [url for url in heard.requests if not url.startswith("data:")] == [file.as_uri()]
     assert heard.said == []
-    if os.environ.get("QUORATE_SCREENSHOTS"):
-        page.screenshot(path=SCREENSHOT, full_page=True, clip=FIRST)
 
 
 def test_it_fits_a_laptop_and_a_sheet_of_paper(page: Page, file: Path) -> None:
