@@ -38,6 +38,8 @@ def submit(experiment: Path | None, name: str | None, resume: str | None, overri
         job, outcome = _submit(spool, service, experiment, name, overrides)
     click.echo(job.name)
     click.echo(f"run {job.name} {outcome}; follow it with: quorate watch {job.name}", err=True)
+    if job.progress() or resume:
+        print_error("a run keeps the labels that it began with; if some were corrected since, start a new run")
 
 
 def _resume(job: Job) -> tuple[Job, str]:

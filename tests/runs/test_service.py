@@ -107,6 +107,15 @@ def test_submit_needs_a_service_that_can_run_the_experiment(spool):
         command("watch", "r")
 
 
+def test_submit_says_that_a_run_which_has_begun_keeps_its_labels(spool):
+    job = spool.job("r")
+    federation()
+    with spool.as_service(Service(bus="redis", max_runs=1)):
+        assert "labels" not in command("submit", "r.yaml").stderr
+        job.set_progress(Progress(experiment=job.submission().experiment, versions=20, version=1))
+        assert "keeps the labels that it began with" in command("submit", "r.yaml").stderr
+
+
 def test_the_changed_file_goes_to_the_unfinished_run_if_that_can_take_it(spool):
     job, four = spool.job("r"), "sites=[east, north, south, west]"
     federation(secure_aggregation=True)

@@ -2,8 +2,11 @@
 
 import shlex
 import shutil
+from collections.abc import Callable
+from itertools import product
 from pathlib import Path
 
+import numpy as np
 import pytest
 from click.testing import CliRunner
 from PIL import Image
@@ -44,6 +47,48 @@ def test_folds_are_no_owners() -> None:
     result = found("data")
     assert (result.images.classes, result.images.clients, len(result.images)) == (PETS, (), 24)
     assert "look like the folds of a cross-validation" in result.said and "simulated" in result.said
+
+
+def _shades(shade: Callable[[int, int], int]) -> None:
+    """Four folders with eight numbered ones each. shade: that of the pictures, by folder and number."""
+    for (folder, kind), number, i in product(enumerate(("apple", "car", "cow", "cup")), range(8), range(5)):
+        (path := Path(f"data/{kind}/{number}/{i}.png")).parent.mkdir(parents=True, exist_ok=True)
+        noise = np.random.default_rng([folder, number, i]).integers(0, 8, (16, 16))
+        Image.fromarray((30 + 25 * shade(folder, number) + noise).astype(np.uint8)).save(path)
+
+
+@pytest.mark.slow
+def test_numbers_that_begin_anew_in_each_folder_are_a_question() -> None:
+    _shades(lambda folder, number: (number + 2 * folder) % 8)
+    counts = {len(answer.images.classes) for answer in _answers("numbers that begin anew at each owner")}
+    assert {4, 32} <= counts
+
+
+@pytest.mark.slow
+def test_numbers_that_mean_the_same_at_each_owner_are_classes() -> None:
+    _shades(lambda _, number: number)
+    assert found("data").images.classes == tuple("01234567")
+
+
+@pytest.mark.parametrize("parts", [("Images", "Test"), ("_train", "_test")])
+def test_a_class_with_a_folder_for_each_part_is_a_question(parts: tuple[str, str]) -> None:
+    photos("data/{c}{k}/{i}.png", k=parts)
+    assert _answers("one class in several parts of a split")[0].images.classes == PETS
+
+
+def test_classes_at_uneven_depths_of_a_split_are_all_read() -> None:
+    kinds = ("fruit/apple/gala", "fruit/apple/fuji", "fruit/pear/anjou", "fruit/banana", "greens/leek")
+    photos("data/{k}/{c}/{i}.png", k=("train", "test"), c=(*kinds, "greens/onion/red", "greens/onion/white"))
+    assert found("data").images.classes == ("anjou", "banana", "fuji", "gala", "leek", "red", "white")
+
+
+def test_images_beside_test_are_no_classes_if_a_table_has_some() -> None:
+    paths = photos("data/images/{i}.png", i=range(20))
+    photos("data/test/x{i}.png", i=range(2))
+    Path("data/legend.csv").write_text(
+        "image,animal\n" + "".join(f"{path.name},{PETS[i % 2]}\n" for i, path in enumerate(paths)), encoding="utf-8"
+    )
+    assert found("data").images.classes == PETS
 
 
 def test_of_two_owners_with_the_same_files_one_is_read() -> None:

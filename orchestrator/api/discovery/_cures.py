@@ -71,7 +71,7 @@ def _other_owners(trial: Trial, doubt: Doubt, layout: Sequence[str]) -> Iterator
         yield from (Lead(with_owners_as(literal(name))) for name, _ in names)
     elif doubt.kind == "storage":
         yield Lead(with_owners_as("*"))
-    elif trial.reading.name == "folder" and doubt.is_grave:
+    elif trial.reading.name == "folder" and doubt.is_grave and doubt.kind != "numbering":
         if len(set(trial.images.clients or trial.images.domains)) >= FEWEST:  # a few hospitals are no patients
             yield Lead(with_owners_as("{group}"), is_guess=True)
     elif trial.reading.name == "folder":

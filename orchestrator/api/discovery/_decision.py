@@ -219,7 +219,14 @@ def _in_old_encoding(error: DataError, decider: _Decider) -> Decision:
 def _is_better(trial: Trial, first: Trial) -> bool:
     """Whether a reading has no grave doubt, and not a milder form of one that the first has."""
     kinds = {doubt.kind for doubt in first.doubts if doubt.is_grave}
+    if "numbering" in kinds and trial.images.classes == first.images.classes and _labels(trial) == _labels(first):
+        return False  # without the owners, the doubt is only hidden
     return not any(doubt.is_grave or doubt.kind in kinds for doubt in trial.doubts)
+
+
+def _labels(trial: Trial) -> dict[Path, str]:
+    images = trial.images
+    return {path: images.classes[i] for path, i in zip(images.paths, images.labels.tolist(), strict=True)}
 
 
 def _preferred(first: Trial, sound: Sequence[Offer]) -> Offer | None:

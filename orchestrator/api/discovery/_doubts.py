@@ -11,14 +11,18 @@ from itertools import combinations
 from pathlib import Path
 from typing import Literal
 
+from quorate.orchestrator.api.discovery._numbering import is_numbering
 from quorate.orchestrator.api.discovery._pictures import look_of
 from quorate.orchestrator.formatting import counted, listed
 from quorate.workers.data._dicom_files import tags_of
 from quorate.workers.data._opened_once import remembered, remembering_files
 from quorate.workers.data.images import Images
 from quorate.workers.data.owners import Owners
+from quorate.workers.data.part_names import part_named
 
-Kind = Literal["drops", "copies", "storage", "stray", "gives away", "untested", "measurements", "rare", "spelling"]
+Kind = Literal[
+    "drops", "copies", "storage", "stray", "gives away", "untested", "measurements", "rare", "spelling", "numbering"
+]
 Role = Literal["classes", "owners"]
 
 STORAGE = {
@@ -50,6 +54,9 @@ MANY_CLASSES, RARE = 10, 5
 PUNCTUATION = " .,;:!?*'\""
 """Around a name. Not + and -, which tell `HER2+` from `HER2-`."""
 
+FILLER = re.compile(r"images?|imgs?|pictures|photos|data|set", re.I)
+"""Words in the name of a folder that say nothing about its class."""
+
 MOST_COMPARED = 300
 """With more classes, their spellings are not compared."""
 
@@ -77,9 +84,12 @@ def doubts_of(images: Images, owners: Owners) -> list[Doubt]:
     labels = [images.classes[i] for i in images.labels.tolist()] if images.objective == "single_label" else []
     if labels:
         found += [*_too_many_classes(Counter(labels)), *_storage(images, labels, "classes")]
-        found += _spelled_twice(images, labels)
+        found += [*_spelled_twice(images, labels), *_named_by_part(images.classes)]
     if len(set(names) - set(images.splits)) > 1:
         found += [*_storage(images, names, "owners"), *(_by_owner(names, labels) if labels else ())]
+        if labels and is_numbering(images.paths, names, labels):
+            text = f"the classes {listed(images.classes, 3)} look like numbers that begin anew at each owner"
+            found.append(Doubt("numbering", f"{text}: their pictures are alike only within one owner", "owners"))
     if not any(len(owner.parts.test) for owner in (owners.clients | owners.held_out).values()):
         text = "no image is left for the test (a class needs several images, and several groups if there are any)"
         found.append(Doubt("untested", text, is_grave=len(images) >= ENOUGH))
@@ -211,6 +221,21 @@ def _spelled_twice(images: Images, labels: Sequence[str]) -> Iterator[Doubt]:
         pairs = listed([f"{name!r} and {rarer!r}" for rarer, name in sorted(renames.items())], 3)
         how = "if so, give both one name with `classes` in data.params"
         yield Doubt("spelling", f"{pairs} may be one class that is spelled twice ({how})", renames=renames)
+
+
+def _named_by_part(classes: Sequence[str]) -> Iterator[Doubt]:
+    """Classes such as `cat_train` and `cat_test`. One pair is no evidence: a `toy train` is not just a `toy`."""
+    variants, in_parts = defaultdict(list), set()
+    for name in classes:
+        words = re.split(r"[ _.-]+|(?<=[a-z])(?=[A-Z])", name)
+        rest = " ".join(word for word in words if not (part_named(word) or FILLER.fullmatch(word)))
+        variants[rest].append(name)
+        in_parts |= {rest} if rest and any(map(part_named, words)) else set()
+    divided = sorted(rest for rest in in_parts if len(variants[rest]) > 1)
+    if len(divided) > 1:
+        renames = {name: rest for rest in divided for name in variants[rest] if name != rest}
+        text = f"{' and '.join(map(repr, variants[divided[0]]))} may be one class in several parts of a split"
+        yield Doubt("spelling", f"{text} (if so, give them one name with `classes` in data.params)", renames=renames)
 
 
 def _is_misspelt(name: str, other: str, *signs: bool) -> bool:

@@ -8,7 +8,7 @@ from dataclasses import replace
 from pathlib import Path, PurePosixPath
 
 from quorate.orchestrator.api.discovery.columns import divide_alike
-from quorate.orchestrator.api.discovery.levels import Level, layout_of, levels_of, role
+from quorate.orchestrator.api.discovery.levels import STORAGE, Level, layout_of, levels_of, role
 from quorate.orchestrator.api.discovery.reading import Reading
 from quorate.orchestrator.api.discovery.table_rows import parts_in
 from quorate.schemas.errors import DataError
@@ -129,7 +129,8 @@ def _class_score(level: Level, above: Sequence[Level]) -> float:
         level.is_nested_in(other.names) and len(level.distinct) >= PER_PARENT * len(other.distinct) for other in above
     )
     are_groups = is_unshared and (level.has_digits or level.has_small_folders)
-    return -3.0 * level.names_owners - 2.0 * are_groups - ("test" in map(part_named, level.distinct))
+    only_stores = all(STORAGE.fullmatch(name) or part_named(name) for name in level.distinct)  # `images` beside `test`
+    return -3.0 * (level.names_owners or only_stores) - 2.0 * are_groups - ("test" in map(part_named, level.distinct))
 
 
 def _class_in_name(paths: Sequence[str]) -> tuple[str, list[str]] | None:
@@ -154,5 +155,15 @@ def _widened(reading: Reading, tree: FileTree) -> Reading:
     if folders[-1:] == ["{class}"] and not any("{" in folder for folder in folders[:-1] if folder != "{owner}"):
         texts.append(f"{{owner}}/**/{{class}}/{name}")
     wider = (reading_of(tree, [text]) for text in texts if any(map(PathPattern(text).match, tree.images)))
-    best = max([reading, *(r for r in wider if r.classes.keys() == reading.classes.keys())], key=lambda r: r.images)
+    same = [r for r in wider if r.classes.keys() == reading.classes.keys()]
+    best = max([reading, *same, *_at_any_depth(reading, tree)], key=lambda r: r.images)
     return replace(best, score=reading.score)
+
+
+def _at_any_depth(reading: Reading, tree: FileTree) -> Iterator[Reading]:
+    """Within the parts of a split, only some classes may have a folder above them: `apple/gala` beside `banana`."""
+    before, unused, name = reading.params["layout"][0].rpartition("/*/{class}/")
+    if unused and "{split}" in before and "/" not in name:
+        wider = reading_of(tree, [f"{before}/**/{{class}}/{name}"])
+        if reading.images < (1 - LOST) * wider.images:
+            yield wider
