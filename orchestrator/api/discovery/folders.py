@@ -129,7 +129,8 @@ def _class_score(level: Level, above: Sequence[Level]) -> float:
         level.is_nested_in(other.names) and len(level.distinct) >= PER_PARENT * len(other.distinct) for other in above
     )
     are_groups = is_unshared and (level.has_digits or level.has_small_folders)
-    only_stores = all(STORAGE.fullmatch(name) or part_named(name) for name in level.distinct)  # `images` beside `test`
+    others = [name for name in level.distinct if not part_named(name)]
+    only_stores = len(others) < len(level.distinct) and all(map(STORAGE.fullmatch, others))  # `images` beside `test`
     return -3.0 * (level.names_owners or only_stores) - 2.0 * are_groups - ("test" in map(part_named, level.distinct))
 
 
