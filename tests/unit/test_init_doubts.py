@@ -91,6 +91,15 @@ def test_images_beside_test_are_no_classes_if_a_table_has_some() -> None:
     assert found("data").images.classes == PETS
 
 
+def test_a_question_says_why_a_column_is_not_offered() -> None:
+    paths = photos("data/images/{i}.png", i=range(20))
+    rows = [f"{path.name},user{i % 3},{PETS[i % 2]}\n" for i, path in enumerate(paths)]
+    again = f"{paths[0].name},user1,cat\n"
+    Path("data/legend.csv").write_text("".join(["image,user,animal\n", *rows, again]), encoding="utf-8")
+    with pytest.raises(Question, match=r"--column label=animal does not work: .* is listed twice"):
+        quorate.init("data")
+
+
 def test_of_two_owners_with_the_same_files_one_is_read() -> None:
     photos("data/by_hospital/{s}/{c}/{s}{i}.png")
     shutil.copytree("data/by_hospital", "data/randomly")

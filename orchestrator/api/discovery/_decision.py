@@ -137,7 +137,15 @@ class _Decider:
         known = {str(option): gives for option, gives in question.answers}
         sound = [offer for offer in offers if not offer.trial.is_doubtful] or offers
         answers = [(offer.option, known.get(str(offer.option), offer.gives())) for offer in sound[:MOST_ANSWERS]]
-        raise Question(question.message, answers) from None
+        raise Question(question.message + self._not_offered(question, offers), answers) from None
+
+    def _not_offered(self, question: Question, offers: Sequence[Offer]) -> str:
+        """Why the first column that is missing from the offers does not work, because the user may well mean it."""
+        for option, gives in question.answers:
+            if not any(option.columns.items() <= offer.option.columns.items() for offer in offers):
+                error = self._why_not(Question(question.message, [(option, gives)]))
+                return f" {option} does not work: {error.message.splitlines()[0]}"
+        return ""
 
     def _why_not(self, question: Question) -> DataError:
         """The error that the first answer leads to."""
