@@ -1,6 +1,7 @@
 # The documentation as a site: `make site` builds it, and `mkdocs serve` shows it while you write.
 # scripts/docs_site.py makes the navigation from the table of pages in README.md.
 site_name: Quorate
+site_dir: docs-site # each build empties it; the default, site/, is where compose.site.yaml keeps a site's ledger
 strict: true
 use_directory_urls: false
 hooks: [scripts/docs_site.py]

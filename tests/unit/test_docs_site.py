@@ -1,5 +1,7 @@
 """How the Markdown files become a site. `make check` builds it, and fails for a link that is broken there."""
 
+import re
+
 import pytest
 import yaml
 
@@ -48,3 +50,10 @@ def test_nothing_is_turned_on_that_loads_from_another_host() -> None:
     assert config["theme"]["font"] == "false"
     assert not config.keys() & {"repo_url", "extra_javascript"} and "analytics" not in config["extra"]
     assert "offline" not in config["plugins"] and "pymdownx.superfences" in config["markdown_extensions"]
+
+
+def test_neither_the_build_nor_make_clean_empties_the_folder_of_a_site_in_a_container() -> None:
+    (of_site,) = re.findall(r"\$\{SITE:-\./(\w+)\}", (docs_site.ROOT / "compose.site.yaml").read_text())
+    built = yaml.load((docs_site.ROOT / "mkdocs.yml").read_text(), yaml.BaseLoader).get("site_dir", "site")
+    (cleaned,) = re.findall(r"\nclean:.*\n\trm -rf (.*)", (docs_site.ROOT / "Makefile").read_text())
+    assert built in cleaned.split() and of_site not in cleaned.split()
