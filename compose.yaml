@@ -64,6 +64,7 @@ services:
         keep s3/access-key "$$S3_ACCESS_KEY" 10
         keep s3/password "$$S3_PASSWORD" 24
         keep flower/password "$$FLOWER_PASSWORD" 12
+        if [ -n "$$FLOWER_PASSWORD" ]; then touch /secrets/flower/chosen; fi
         keep grafana/password "$$GRAFANA_PASSWORD" 12
     network_mode: none
     volumes:
@@ -268,19 +269,19 @@ services:
 
   flower:
     <<: *quorate
-    # The log shows the password only if the user has not chosen it.
+    # The log shows the password only if the user has not chosen it, at this start or an earlier one.
     command:
       - sh
       - -c
       - |
         set -e
         password=$$(cat /secrets/flower/password)
-        if [ -n "$$CHOSEN_PASSWORD" ]; then shown="as in FLOWER_PASSWORD"; else shown=$$password; fi
+        if [ -e /secrets/flower/chosen ]; then shown="as you set it in FLOWER_PASSWORD"; else shown=$$password; fi
         echo "Celery Flower: http://127.0.0.1:${FLOWER_PORT:-5555}  user ops, password $$shown"
         FLOWER_BASIC_AUTH="ops:$$password" exec celery -A quorate.infra.celery_app flower
     environment:
       <<: *broker
-      CHOSEN_PASSWORD: *flower-password
+      CHOSEN_PASSWORD: *flower-password # only so that Compose restarts it
       FLOWER_READ_ONLY: "true"
       FLOWER_TASKS_COLUMNS: args,state,received,runtime,worker,uuid # args: `v7 client-3 train`
       FLOWER_PERSISTENT: "true"
