@@ -29,8 +29,10 @@ It must then keep working in all later releases. Only a release adds names to te
 def defined(body: list[ast.stmt]) -> Iterator[str]:
     """The functions, classes and constants that a module defines, not those that it imports."""
     for node in body:
-        if isinstance(node, ast.FunctionDef | ast.ClassDef):
+        if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef | ast.ClassDef):
             yield node.name
+        elif isinstance(node, ast.If) and "__main__" not in ast.unparse(node.test):
+            yield from defined([*node.body, *node.orelse])
         elif isinstance(node, ast.Assign | ast.AnnAssign):
             targets = node.targets if isinstance(node, ast.Assign) else [node.target]
             parts = (part for target in targets for part in ast.walk(target))
@@ -75,6 +77,8 @@ def test_a_new_name_is_private_or_in_the_reference() -> None:
     ("module", "source", "is_caught"),
     [
         ("quorate.infra.files", "def write_whole(): ...", True),
+        ("quorate.infra.files", "async def write_whole(): ...", True),
+        ("quorate.infra.files", "if WINDOWS:\n    pass\nelse:\n    def write_whole(): ...", True),
         ("quorate.infra.bus", "_A, POOL = 1, 2", True),
         ("quorate.schemas.experiment", "class Setting: ...", False),  # a stored format
         ("quorate.schemas.base", "def canonical(): ...", True),
