@@ -100,7 +100,8 @@ class GroupSearch:
         if wins >= PROMISING:
             wins, compared = self._wins(pairs, wider)
         independent = min(compared, 2 * len({wider[one] for one, _ in pairs}))
-        needed = VERY_ALIKE if has_groups or candidate.values < MANY else ALIKE
+        are_kinds = candidate.values < max(MANY, len(set(candidate.keys)) / MANY)  # the same few in many folders
+        needed = VERY_ALIKE if has_groups or are_kinds else ALIKE
         is_alike = wins >= needed and (wins - 0.5) * sqrt(independent) >= CERTAINTY * SPREAD
         is_named = candidate.is_named and can_be_split and not has_groups
         return Found(candidate, wins, is_alike) if is_alike or is_named else None
