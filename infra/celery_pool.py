@@ -1,10 +1,12 @@
-"""Celery's pool of child processes, with two changes.
+"""Celery's pool of child processes, with three changes.
 
 The parent takes a task from the queue only if a child is free for it; a child that is still loading would keep the task
-from other workers. A child exits when its machine has failed, after its task or before the first one.
+from other workers. A child exits when its machine has failed, after its task or before the first one. A
+shutdown does not wait for a child that has only half of a task.
 """
 
 import os
+import signal
 import sys
 from typing import Any, NoReturn
 
@@ -38,6 +40,20 @@ class Children(AsynPool):  # type: ignore[misc]
             job._set(None, (True, (0, None, 0.0)))  # as for any task that is done
         else:
             super().mark_as_worker_lost(job, exitcode)
+
+    def join(self) -> None:
+        """As Celery's, but first kill the children to which a task is being written.
+
+        Celery shuts down inside the signal handler, so the rest of that task would never be written. The child would
+        take the request to exit for a part of it, and wait for ever. The task is not acknowledged, so it comes again.
+        """
+        waiting = [child for fd, child in self._fileno_to_inq.items() if fd in self._active_writes]
+        for child in waiting:
+            self.terminate_job(child.pid, signal.SIGKILL)
+            child.join()
+        if waiting:
+            self._join_exited_workers(shutdown=True)
+        super().join()
 
     def _join_exited_workers(self, shutdown: bool = False) -> Any:
         for child in self._pool:
