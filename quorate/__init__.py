@@ -18,7 +18,8 @@ _FOLDER = os.path.dirname(__file__)
 if os.path.isfile(os.path.join(_FOLDER, "schemas")):  # a checkout on Windows, where git writes links as text files
     __path__.append(os.path.dirname(_FOLDER))
 
-__all__ = ["Comparison", "Progress", "Result", "__version__", "check", "compare", "evaluate", "init", "load", "run"]
+__all__ = ["Comparison", "Evaluation", "Progress", "Result"]
+__all__ += ["__version__", "check", "compare", "evaluate", "init", "load", "run"]
 __all__ += [
     "AggregationError", "BlobError", "Cancelled", "CodecError", "ConfigError", "DataError", "LeaseLost", "PluginError",
     "QuorateError", "QuorumError", "RunFailed", "SettingsError", "StoreError", "WorkerFault",
@@ -29,6 +30,7 @@ if TYPE_CHECKING:
     from quorate.orchestrator.api.functions import check, compare, evaluate, init, load, run
     from quorate.orchestrator.api.progress import Progress
     from quorate.orchestrator.api.result import Result
+    from quorate.schemas._scored import Evaluation
     from quorate.schemas.errors import (
         AggregationError,
         BlobError,
@@ -53,6 +55,8 @@ else:
             raise AttributeError(f"module 'quorate' has no attribute {name!r}")
         if error := getattr(importlib.import_module("quorate.schemas.errors"), name, None):
             return error
+        if name == "Evaluation":
+            return importlib.import_module("quorate.schemas._scored").Evaluation
         module = name.lower() if name in _CLASSES else "functions"
         return getattr(importlib.import_module(f"quorate.orchestrator.api.{module}"), name)
 
