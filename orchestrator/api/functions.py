@@ -177,20 +177,21 @@ def evaluate(
     columns: Mapping[str, str | int | None] | None = None,
     root: str | Path | None = None,
     encoding: str | None = None,
+    rename: Mapping[str, str] | None = None,
 ) -> "Evaluation":
     """Score a model on all images of a folder, a table, an experiment or a site.yaml, as `quorate evaluate` does.
 
     model: a run, an export or an adapter file; or a result of `load`, which can choose a group, a client or a version.
     by: columns to split the scores by: those of the table, `owner`, or DICOM tags.
     against: a second model, to test the difference on the same images. html: a file for the page.
-    layout, exclude, columns, root, encoding: as in `init`. Raises ConfigError, DataError.
+    layout, exclude, columns, root, encoding, rename: as in `init`. Raises ConfigError, DataError.
     """
     logs.set_up_library()
     from quorate.orchestrator.api._scoring import evaluation  # noqa: PLC0415
     from quorate.orchestrator.api.discovery.reading import Choices  # noqa: PLC0415
     from quorate.workers.standard_settings import standard_settings  # noqa: PLC0415
 
-    choices = Choices.checked(layout, exclude, columns or {}, root, encoding)
+    choices = Choices.checked(layout, exclude, columns or {}, root, encoding, classes=rename)
     site = model._site if isinstance(model, Result) else None
     with standard_settings(), ExitStack() as stack:
         models = [_candidate(named, stack) for named in (model, against) if named is not None]

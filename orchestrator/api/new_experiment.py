@@ -12,7 +12,7 @@ from typing import Any
 from quorate.orchestrator.api.data_warnings import share_no_class
 from quorate.orchestrator.api.discovery._decision import Offer, decide
 from quorate.orchestrator.api.discovery._options import Option, Question
-from quorate.orchestrator.api.discovery._trial import SIMULATED_OWNERS, read
+from quorate.orchestrator.api.discovery._trial import SIMULATED_OWNERS
 from quorate.orchestrator.api.discovery.icons import (
     COLOURS,
     DARK,
@@ -23,12 +23,11 @@ from quorate.orchestrator.api.discovery.icons import (
     THUMBNAIL,
     has_icons,
 )
-from quorate.orchestrator.api.discovery.reading import Choices, Reading
+from quorate.orchestrator.api.discovery.reading import Choices
 from quorate.orchestrator.api.discovery.summary import MOST_NAMES, _summary_of, listed
 from quorate.orchestrator.api.image_shapes import choose_fit
 from quorate.orchestrator.formatting import counted
 from quorate.schemas.base import Choice
-from quorate.schemas.errors import DataError
 from quorate.schemas.experiment import Data, Model
 from quorate.workers.class_texts import PUBLISHED
 from quorate.workers.data._opened_once import remembering_files
@@ -138,17 +137,6 @@ def run_name(folder: Path) -> str:
     """The name of a folder, or of a table without its extension, as the name of an experiment."""
     name = folder.resolve().name if folder.is_dir() else folder.resolve().stem
     return re.sub(r"[^a-zA-Z0-9_.-]+", "-", name).strip("-_.")[:40] or "mine"
-
-
-def _read_first(readings: list[Reading], cache: Path) -> tuple[list[Reading], Data, Images]:
-    """Read the best reading, or the folders if a table with the same classes fails. Returns the readings from it on."""
-    try:
-        return readings, *read(readings[0], cache)
-    except DataError as e:
-        best, *others = readings
-        if [r.name for r in readings[:2]] != ["csv", "folder"] or others[0].classes.keys() != best.classes.keys():
-            raise
-        return _read_first([others[0].changed({}, f"warning: a table is not used: {e}"), *others[1:]], cache)
 
 
 def _backbone(owners: Owners) -> tuple[str, str]:

@@ -4,7 +4,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from quorate.orchestrator.cli.init import _column
+from quorate.orchestrator.cli.init import _column, _rename
 from quorate.orchestrator.cli.options import FILE, together
 
 if TYPE_CHECKING:
@@ -16,6 +16,7 @@ READING = together(
     click.option("--column", "columns", multiple=True, metavar="ROLE=NAME", help="A table's column: group=patient_id."),
     click.option("--root", type=FILE, metavar="FOLDER", help="Where the images of a table are."),
     click.option("--encoding", metavar="NAME", help="Of a table that is not UTF-8: cp1252."),
+    click.option("--rename", "renames", multiple=True, metavar="OLD=NEW", help="Another name for a class: cats=cat."),
 )
 
 
@@ -24,4 +25,5 @@ def take_choices(options: dict[str, Any]) -> "Choices":
     from quorate.orchestrator.api.discovery.reading import Choices  # noqa: PLC0415
 
     layout, exclude, columns, root, encoding = map(options.pop, ("layout", "exclude", "columns", "root", "encoding"))
-    return Choices.checked(layout, exclude, dict(map(_column, columns)), root, encoding)
+    classes = dict(map(_rename, options.pop("renames")))
+    return Choices.checked(layout, exclude, dict(map(_column, columns)), root, encoding, classes=classes)

@@ -297,3 +297,65 @@ def test_a_truncated_image_is_named_and_left_out(model):
 def test_a_mistake_gets_its_cause(model, words, message):
     error = command("evaluate", *words, *PLUGIN).exception
     assert isinstance(error, ConfigError | DataError) and message in str(error)
+
+
+@pytest.mark.slow
+def test_the_patients_that_init_finds_in_file_names_count_once_and_are_recognised(model):
+    for folder in ("first", "later"):
+        for i, path in enumerate(files(folder)):
+            path.rename(path.with_name(f"patient{i // 2}_{i % 2}.png"))
+    data = quorate.init("first", verbose=False)["data"] | {"partition": None}
+    found = quorate.evaluate(quorate.run(experiment("named", data), verbose=False), "later")
+    assert found.scores.groups == 30 and found.seen.images == ()
+    assert len(found.seen.same_group) == 48 and found.unseen.images == 12
+    assert quorate.evaluate(model, "later/blue").scores.groups == 10
+
+
+@pytest.mark.parametrize("classes", [["blue"], [*COLOURS]])
+def test_images_without_a_label_are_named_and_are_no_mistakes(model, classes):
+    for name in classes:
+        shutil.copytree(f"later/{name}", f"some/{name}")
+    shutil.copytree("first/amber", "some/unlabelled")
+    found = quorate.evaluate(model, "some")
+    assert found.scores.images == 20 * len(classes) and found.lacking == ()
+    assert any(note.startswith("left out (no label): 20") for note in found.notes)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "places",
+    [
+        lambda i: [f"fold{i % 5}"],
+        lambda i: [f"fold{k}/{'test' if i % 5 == k else 'train'}" for k in range(5)],
+        lambda i: [f"fold{k}" for k in range(5) if i % 5 != k],
+    ],
+    ids=["parts", "each has all", "each lacks a part"],
+)
+def test_folds_are_scored_whole(model, places):
+    for i, path in enumerate(files("later")):
+        for place in places(i):
+            (folder := Path("folds", place, path.parent.name)).mkdir(parents=True, exist_ok=True)
+            shutil.copy(path, folder)
+    found = quorate.evaluate(model, "folds")
+    assert found.scores.groups == 60 and found.accuracy == pytest.approx(quorate.evaluate(model, "later").accuracy)
+    assert found.scores.images == 60 or any("hold the same files" in note for note in found.notes)
+
+
+def test_the_name_of_a_folder_does_not_overrule_a_table_and_classes_can_be_renamed(model):
+    paint(Path("blue/images"), 4, 10, {"scans": COLOURS["blue"]})
+    rows = [(path.relative_to(Path("blue").absolute()), i % 2) for i, path in enumerate(files("blue"))]
+    write_table("blue/labels.csv", ("path", "label"), rows)
+    with pytest.raises(ConfigError, match="knows none of the classes"):
+        quorate.evaluate(model, "blue")
+    found = quorate.evaluate(model, "blue", rename={"0": "amber", "1": "blue"})
+    assert [c.images for c in found.scores.classes] == [5, 5, 0]
+    printed = said("first", "blue", "--rename", "0=amber", "--rename", "1=blue", "--json").stdout
+    assert quorate.Evaluation.model_validate_json(printed) == found
+
+
+def test_a_table_with_semicolons_may_have_decimal_commas(model):
+    doses = [f"{(i + 1) / 8:g}".replace(".", ",") for i in range(60)]
+    rows = [f"{p.relative_to(Path.cwd())};{p.parent.name};{d}\n" for p, d in zip(files("later"), doses, strict=True)]
+    Path("later.csv").write_text("path;label;dose\n" + "".join(rows))
+    found = quorate.evaluate(model, "later.csv", by="dose").by["dose"]
+    assert list(found) == ["0,125 to 1,875", "2 to 3,75", "3,875 to 5,625", "5,75 to 7,5"]

@@ -1,5 +1,6 @@
 """The value of each image for `--by`: from a column of its table, from its folders, or from a DICOM tag."""
 
+import re
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from importlib.util import find_spec
@@ -24,6 +25,9 @@ from quorate.workers.pixels._dicom_tags import tag_of
 EMPTY = "(empty)"
 MOST_NUMBERS, MOST_VALUES = 12, 200
 """A column with more different numbers is cut at its quartiles. One with more different texts is refused."""
+
+DECIMAL_COMMA = re.compile(r"[-+]?(0,\d+|\d+,(\d\d?|\d{4,}))")
+"""A number whose comma cannot separate thousands. It tells what `1,250` means in the same column."""
 
 Column = Mapping[Path, str]
 
@@ -56,6 +60,7 @@ def _texts(name: str, labelled: Labelled) -> Sequence[str]:
     if find_spec("pydicom") and any(tags := [tag_of(path, name) for path in paths]):
         return tags
     hint = f"there are {listed(list(dict.fromkeys([*table, 'owner', *own])))}, and DICOM tags such as PatientSex"
+    hint += "" if table else "; for a column of a table, name that table in place of the folder"
     raise ConfigError(f"the images have no column {shorten(name)!r}", hint=hint)
 
 
@@ -91,9 +96,9 @@ def _table_columns(params: Csv.Params) -> dict[str, Column]:
     return {name: column for name, column in columns.items() if name}
 
 
-def _number(text: str) -> float | None:
+def _number(text: str, comma: str) -> float | None:
     try:
-        number = float(text.replace(",", ".") if text.count(",") == 1 and text[-4:-3] != "," else text)
+        number = float(text.replace(",", comma))
     except ValueError:
         return None
     return number if isfinite(number) else None
@@ -101,7 +106,8 @@ def _number(text: str) -> float | None:
 
 def _number_names(texts: Sequence[str]) -> dict[str, str]:
     """The row of each text that is a number, by size: the number itself, or the range of its quarter of the images."""
-    numbers = {text: number for text in sorted(set(texts)) if (number := _number(text)) is not None}
+    comma = "." if any(map(DECIMAL_COMMA.fullmatch, texts)) else ""
+    numbers = {text: number for text in sorted(set(texts)) if (number := _number(text, comma)) is not None}
     ordered = sorted(numbers, key=numbers.__getitem__)
     if len(ordered) <= MOST_NUMBERS:
         return {text: text for text in ordered}

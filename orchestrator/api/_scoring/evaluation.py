@@ -90,7 +90,7 @@ def _fitting(model: Classifier, labelled: Labelled) -> Classifier:
     if not model_names(images.classes, facts.classes):
         raise ConfigError(
             f"run {facts.run} knows none of the classes of these images: {listed(images.classes, 5)}",
-            hint=f"it has {listed(facts.classes, 5)}; rename them, or say where they are with --layout or --column",
+            hint=f"it has {listed(facts.classes, 5)}; use --rename, or say where they are with --layout or --column",
         )
     return model
 

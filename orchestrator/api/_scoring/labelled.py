@@ -2,26 +2,37 @@
 
 import os
 from collections.abc import Iterable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 
 import numpy as np
 
 from quorate.infra.formats.yaml_files import read_mapping
+from quorate.orchestrator.api.discovery._decision import decide
+from quorate.orchestrator.api.discovery._doubts import _hold_same_files, _signature
+from quorate.orchestrator.api.discovery._groups import GroupSearch
+from quorate.orchestrator.api.discovery._trial import Trial, read_with_groups
+from quorate.orchestrator.api.discovery.masks import find_masks, masks_among
 from quorate.orchestrator.api.discovery.reading import Choices
-from quorate.orchestrator.api.discovery.search import search
-from quorate.orchestrator.api.new_experiment import _read_first
+from quorate.orchestrator.api.discovery.search import _UNLABELLED, search
 from quorate.orchestrator.experiment.loader import read_experiment
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.experiment import Data, Experiment, SiteData
 from quorate.schemas.names import matching_name, separator_variants
-from quorate.workers.data.file_tree import list_files
+from quorate.workers.data._group_rules import with_groups
+from quorate.workers.data._opened_once import remembering_files
+from quorate.workers.data.file_tree import left_out, list_files
 from quorate.workers.data.group_split import units_of
 from quorate.workers.data.image_copies import with_copies
 from quorate.workers.data.images import NO_DOMAIN, Images, Indices, ListedImage, build_images, why_unreadable
-from quorate.workers.data.owners import read_images
+from quorate.workers.data.owners import Owner, Owners, read_images
 from quorate.workers.data.patients import with_patients
+from quorate.workers.data.train_test_split import all_for_testing
 from quorate.workers.execution.site import read_site
+
+MISREADINGS = ("drops", "copies", "storage", "stray", "measurements", "spelling")
+"""The doubts of `init` that also matter if nothing is trained."""
 
 
 @dataclass(frozen=True)
@@ -102,32 +113,90 @@ def _of_file(file: Path, choices: Choices, cache: Path) -> Labelled:
     return Labelled(read_images(experiment.data, cache), experiment.data, experiment)
 
 
+@remembering_files()
 def _discovered(source: Path, choices: Choices, cache: Path, known: Sequence[str]) -> Labelled:
-    """The images as `quorate init` reads them, unless that finds no class of the model and a folder is named as one."""
+    """The images as `quorate init` reads them, or else those of a folder with a single class of the model."""
     try:
-        readings, data, images = _read_first(search(source, choices, cache), cache)
+        trial = _chosen(source, choices, cache)
     except DataError:
         if single := _of_one_class(source, choices, known):
             return single
         raise
-    if not model_names(images.classes, known) and (single := _of_one_class(source, choices, known)):
+    if _may_be_one_class(trial, known) and (single := _of_one_class(source, choices, known)):
         return single
-    left_out = [note for note in images.notes if note.startswith("left out") and "(not images)" not in note]
-    return Labelled(images, data, notes=(*readings[0].notes, *left_out))
+    left = [note for note in trial.images.notes if note.startswith("left out") and "(not images)" not in note]
+    doubts = [f"warning: {doubt.text}" for doubt in trial.doubts if doubt.kind in MISREADINGS]
+    return Labelled(trial.images, trial.data, notes=(*trial.reading.notes, *left, *doubts))
+
+
+def _chosen(source: Path, choices: Choices, cache: Path) -> Trial:
+    """The reading that `init` decides on.
+
+    It is the likeliest one instead where `init` would ask, leave pictures out, or take overlapping folds for patients.
+    """
+    try:
+        decided = decide(source, choices, cache).trial
+    except DataError:  # also for images that are too few to train on
+        return _likeliest(source, choices, cache)
+    images = decided.images
+    has_folds_as_groups = bool(images.groups) and _hold_same_files(images.paths, images.groups)
+    if has_folds_as_groups or decided.reading.dropped:
+        with suppress(DataError):
+            likeliest = _likeliest(source, choices, cache)
+            if has_folds_as_groups or _pictures(likeliest.images, images.classes) > _pictures(images, images.classes):
+                return likeliest
+    return decided
+
+
+def _likeliest(source: Path, choices: Choices, cache: Path) -> Trial:
+    """The first reading, with its groups. Nothing is trained, so all its images are test images."""
+    reading, data, images = read_with_groups(search(source, choices, cache)[0], choices, cache)
+    everybody = Owner("all", images, all_for_testing(len(images)))
+    return Trial(reading, data, images, Owners({"all": everybody}, {}, images.classes), "")
+
+
+def _pictures(images: Images, classes: Sequence[str]) -> set[tuple[int, str]]:
+    """The different files of these classes, each as a number with its label."""
+    labels = (images.classes[label] for label in images.labels.tolist())
+    return {(_signature(path), label) for path, label in zip(images.paths, labels, strict=True) if label in classes}
+
+
+def _may_be_one_class(trial: Trial, known: Sequence[str]) -> bool:
+    """Whether folders give no class of the model, or only one beside images without a label."""
+    names = model_names(trial.images.classes, known)
+    others = set(trial.images.classes) - names.keys()
+    is_beside_unlabelled = len(names) == 1 and bool(others) and all(map(_UNLABELLED.fullmatch, others))
+    return trial.reading.name == "folder" and (not names or is_beside_unlabelled)
 
 
 def _of_one_class(source: Path, choices: Choices, known: Sequence[str]) -> Labelled | None:
     """The images below folders with the name of one known class. A folder above that is a domain, one below a group."""
     if not (known and source.is_dir()) or choices.layout or choices.columns:
         return None
-    folders = {path: (source.name, *path.split("/")[:-1]) for path in list_files(source, choices.exclude).images}
-    classes, listed = model_names((name for names in folders.values() for name in names), known), []
+    paths = list_files(source, choices.exclude).images
+    masks = masks_among(paths, find_masks(source, paths))
+    folders = {path: (source.name, *path.split("/")[:-1]) for path in sorted(set(paths) - set(masks))}
+    folders = {path: tuple(choices.classes.get(name, name) for name in names) for path, names in folders.items()}
+    classes = model_names((name for names in folders.values() for name in names), known)
+    listed, unlabelled = list[ListedImage](), list[str]()
     for path, names in folders.items():
         place = max((i for i, name in enumerate(names) if name in classes), default=None)
-        if place is None:
+        if any(map(_UNLABELLED.fullmatch, names[(place or 0) + 1 :])):
+            unlabelled.append(path)
+        elif place is None:
             return None
-        domain, group = names[1] if place > 1 else NO_DOMAIN, "".join(names[place + 1 : place + 2])
-        listed.append(ListedImage(domain, classes[names[place]], source / path, group=group))
+        else:
+            domain, group = names[1] if place > 1 else NO_DOMAIN, "".join(names[place + 1 : place + 2])
+            listed.append(ListedImage(domain, classes[names[place]], source / path, group=group))
     if len({image.label for image in listed}) != 1:
         return None
-    return Labelled(with_patients(build_images(listed)), Data(params={"root": source}))
+    images = with_patients(build_images(listed))
+    found = GroupSearch(images, source).found
+    notes = (
+        f"all images are taken as {listed[0].label!r}, because a folder on their path has that name",
+        *left_out(masks, "masks"),
+        *left_out(unlabelled, "no label"),
+        *(f"groups: by {one}" for one in found),
+    )
+    images = with_groups(images, [one.candidate.rule for one in found], source)
+    return Labelled(images, Data(params={"root": source}), notes=notes)

@@ -47,15 +47,15 @@ class Trial:
 def try_reading(reading: Reading, choices: Choices, cache: Path, *, is_site: bool, has_search: bool = True) -> Trial:
     """The result of a reading. has_search: look for groups, which opens some pictures. Raises DataError."""
     reading = as_one_client(reading, choices) if is_site else reading
-    data, images = read(reading, cache)
+    if has_search:
+        reading, data, images = read_with_groups(reading, choices, cache)
+    else:
+        data, images = read(reading, cache)
     if not is_site and len(images.classes) < FEWEST_CLASSES[images.objective]:
         where, unreadable = reading.params.get("file") or reading.params.get("root"), len(images.skipped)
         besides = f", besides {unreadable:,} files that cannot be read" if unreadable else ""
         message = f"{where or 'the data'} has a single class, {images.classes[0]!r}{besides}"
         raise DataError(f"{message}: a classifier needs two")
-    if has_search and reading.name != "huggingface" and "group" not in choices.columns:
-        reading = _with_groups(reading, images, choices)
-        data, images = read(reading, cache) if "groups" in reading.params else (data, images)
     if is_site:
         return Trial(reading, data, images, owners_of(images, data, seed=0, site="site"), "this site")
     data, owners, note = _with_owners(data, images)
@@ -72,6 +72,15 @@ def read(reading: Reading, cache: Path) -> tuple[Data, Images]:
         images = read_images(data, cache)
     for_testing = () if images.parts else (name for name in set(images.domains) if part_named(name) in ("val", "test"))
     return data.model_copy(update={"hold_out": tuple(sorted(for_testing))}), images
+
+
+def read_with_groups(reading: Reading, choices: Choices, cache: Path) -> tuple[Reading, Data, Images]:
+    """As `read`, after a search for groups, whose rules the reading gets. Raises DataError."""
+    data, images = read(reading, cache)
+    if reading.name != "huggingface" and "group" not in choices.columns:
+        reading = _with_groups(reading, images, choices)
+        data, images = read(reading, cache) if "groups" in reading.params else (data, images)
+    return reading, data, images
 
 
 def as_one_client(reading: Reading, choices: Choices) -> Reading:
