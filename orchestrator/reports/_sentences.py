@@ -143,7 +143,7 @@ def _changed_classes(change: Change) -> Iterator[str]:
         yield f"much lower, but with too few images to tell: {with_recalls(lower)}"
     if change.untested:
         classes = counted(len(change.untested), "class")
-        yield f"{classes} had no test image, and may be forgotten: {listed(change.untested)}"
+        yield f"{classes} had no test image, and could not be compared: {listed(change.untested)}"
 
 
 def _with_sign(differences: Mapping[str, Difference], sign: int) -> list[str]:

@@ -136,7 +136,7 @@ def test_a_run_that_starts_from_another_compares_both_on_its_own_test_images():
     change = result.details.change
     assert (change.mean.before, change.mean.after) == pytest.approx((result.history[0]["accuracy"], result.accuracy))
     assert change.mean.sign == 1 and set(change.classes) == {"amber", "blue"}
-    assert result.verdicts[-1] == "1 class had no test image, and may be forgotten: green"
+    assert result.verdicts[-1] == "1 class had no test image, and could not be compared: green"
 
 
 # --- sites

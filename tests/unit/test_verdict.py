@@ -125,7 +125,7 @@ def test_a_run_that_starts_from_another_names_the_classes_that_got_worse_or_were
         "against the earlier model: too few images to tell, 50.0 to 60.0 % (+10.0 ± 19.3, 1 of 2 owners)",
         "1 class got worse: x (90 to 10 %)",
         "much lower, but with too few images to tell: y (100 to 50 %)",
-        "1 class had no test image, and may be forgotten: z",
+        "1 class had no test image, and could not be compared: z",
     ]
 
 
