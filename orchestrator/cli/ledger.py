@@ -28,9 +28,10 @@ INDENT = "    "
 @SITE
 @JSON
 def ledger(run: str | None, site: Path | None, as_json: bool) -> None:
-    """Show what has left this site: a summary of each run, or everything that left for RUN.
+    """Show the updates and answers that have left this site: a summary of each run, or each one for RUN.
 
-    With RUN, --json has the exact content of every answer. The exit code is 1 if the ledger is damaged.
+    With RUN, --json has the exact content of every answer. Heartbeats and monitoring events are not recorded. The exit
+    code is 1 if the ledger is damaged.
     """
     here, damaged = read_site_file(site), list[int]()
     book = Ledger(here.private)
@@ -57,7 +58,7 @@ def _print_summary(records: Iterator[SentRecord], policy: Policy, as_json: bool)
     if (spent := fsum(summary.epsilon or 0 for summary in summaries)) or policy.epsilon:
         limit = f" of {policy.epsilon:g}" if policy.epsilon else ""
         lines.append(f"epsilon of all runs with privacy: {spent:g}{limit}")
-    print_lines(console, "\n".join([*lines, "`quorate ledger RUN` lists everything that left for a run"]), wrap=True)
+    print_lines(console, "\n".join([*lines, "`quorate ledger RUN` lists each update and answer of a run"]), wrap=True)
 
 
 def _print_run(records: Iterator[SentRecord], run: str, as_json: bool) -> None:
