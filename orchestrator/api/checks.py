@@ -18,7 +18,7 @@ from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.experiment.privacy_rules import privacy_warnings
 from quorate.orchestrator.formatting import counted, path_text
 from quorate.orchestrator.status_line import LOADING_S, Status
-from quorate.schemas.disclosure import DISCLOSURES, disclosures
+from quorate.schemas.disclosure import disclosures
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.experiment import SiteData
 from quorate.schemas.objective import FEWEST_CLASSES, IN_WORDS
@@ -102,7 +102,7 @@ def _what_leaves(site: SiteData, owners: Owners) -> Iterator[str]:
     if _announcement.is_announcing(site.policy):
         yield "after joining, this site tells the coordinator its classes before any run"
     yield "what leaves this site in a run:"
-    yield from (f"- {item}" for item in DISCLOSURES)
+    yield from (f"- {item}" for item in _exposure.may_leave(site))
     yield from (f"- the images themselves, to {url} (if the experiment names it)" for url in site.endpoints)
 
 

@@ -20,12 +20,13 @@ from quorate.infra.sites import joining
 from quorate.infra.sites.invitation import Invitation
 from quorate.orchestrator.api.findings import Findings
 from quorate.orchestrator.api.starting_message import print_starting
-from quorate.orchestrator.cli.options import EXPERIMENT, SET
+from quorate.orchestrator.cli.options import EXPERIMENT, SET, _with_weights_beside
 from quorate.orchestrator.cli.site_checks import check_sites
 from quorate.orchestrator.formatting import plain
 from quorate.orchestrator.service.spool import Spool
 from quorate.schemas.errors import ConfigError, StoreError
 from quorate.schemas.experiment import Experiment, SiteData
+from quorate.workers.governance.site_file import SITE_FILE
 
 
 @click.command()
@@ -40,6 +41,7 @@ def check(experiment: Path, overrides: tuple[str, ...]) -> None:
         sys.exit(_check_experiment(experiment, overrides, settings.read()))
     if overrides:
         raise ConfigError(f"--set changes an experiment, and {experiment} describes the data of a site")
+    _with_weights_beside(click.get_current_context(), None, experiment)
     sys.exit(_check_site(experiment, settings.read()))
 
 
@@ -72,9 +74,19 @@ def _check_site(path: Path, environment: Settings) -> int:
 
     findings = Findings()
     check_site(read_site(path), environment, findings)
-    if credentials := _check_connection(path, environment, findings):
-        return findings.print_all(f"ready to work as {credentials.site}: quorate join")
-    return findings.print_all(f"ready to join: quorate worker --site NAME --data {plain(shlex.quote(str(path)))}")
+    credentials = _check_connection(path, environment, findings)
+    return findings.print_all(plain(_next_step(path, credentials, environment)))
+
+
+def _next_step(path: Path, credentials: Invitation | None, environment: Settings) -> str:
+    """How the site starts. One without an invitation has the addresses of the servers in its settings."""
+    if not credentials and not environment.bus.startswith("local:"):
+        return f"ready to join: quorate worker --site NAME --data {shlex.quote(str(path))}"
+    steps = [] if path.parent.resolve() == Path.cwd() else [f"cd {shlex.quote(str(path.parent))}"]
+    command = " && ".join([*steps, "quorate join" if credentials else "quorate join INVITATION"])
+    if path.name != SITE_FILE.name:
+        command = f"rename the file to {SITE_FILE}, then {command}"
+    return f"ready to work as {credentials.site}: {command}" if credentials else f"ready to join: {command}"
 
 
 def _check_connection(path: Path, environment: Settings, findings: Findings) -> Invitation | None:

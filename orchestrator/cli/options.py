@@ -1,5 +1,6 @@
 """Types and options that several commands share."""
 
+import os
 from collections.abc import Callable
 from functools import reduce
 from pathlib import Path
@@ -40,6 +41,15 @@ def together(*options: Callable[[Any], Any]) -> Callable[[F], F]:
     return lambda command: reduce(lambda inner, option: option(inner), reversed(options), command)
 
 
+def _with_weights_beside(ctx: click.Context, _: click.Parameter | None, site: Path | None) -> Path | None:
+    """Until the command ends, it and its child processes look for `weights` beside this site.yaml by default."""
+    variable = "QUORATE_WEIGHTS"
+    if site and not (os.environ.get(variable) or os.environ.get(f"{variable}_FILE")):
+        os.environ[variable] = str(site.parent / "weights")
+        ctx.find_root().call_on_close(lambda: os.environ.pop(variable, None))
+    return site
+
+
 FILE = click.Path(path_type=Path)
 EXPERIMENT = ExperimentFile(path_type=Path)
 JSON = click.option("--json", "as_json", is_flag=True, help="Print JSON.")
@@ -57,7 +67,14 @@ GROUP = click.option(
     "--group", metavar="NAME", help="The group whose model to use. `visitors`: that for a site that took no part."
 )
 CLIENT = click.option("--client", metavar="NAME", help="The client whose model to use, if not all have the same.")
-SITE = click.option("--data", "site", type=FILE, metavar="SITE.YAML", help="At a site: its file.  [default: site.yaml]")
+SITE = click.option(
+    "--data",
+    "site",
+    type=FILE,
+    metavar="SITE.YAML",
+    callback=_with_weights_beside,
+    help="At a site: its file.  [default: site.yaml]",
+)
 WEIGHTS = click.option(
     "--weights", type=FILE, help="The weights of the backbone, if they are not where the run had them."
 )

@@ -7,14 +7,21 @@ import click
 
 from quorate.infra.local.local_servers import refuse_windows
 from quorate.orchestrator.api.starting_message import print_starting
-from quorate.orchestrator.cli.options import FILE, SiteName
+from quorate.orchestrator.cli.options import FILE, SiteName, _with_weights_beside
 from quorate.schemas.errors import ConfigError
 
 
 @click.command()
 @click.option("--pool", is_flag=True, help="Play any client of a simulation.")
 @click.option("--site", type=SiteName(), metavar="NAME", help="Work for one site, with its own data.")
-@click.option("--data", "site_file", type=FILE, metavar="SITE.YAML", help="With --site: describes the data.")
+@click.option(
+    "--data",
+    "site_file",
+    type=FILE,
+    metavar="SITE.YAML",
+    callback=_with_weights_beside,
+    help="With --site: describes the data.",
+)
 def worker(pool: bool, site: str | None, site_file: Path | None) -> None:
     """Start a worker: for simulations, or for one site with its own data."""
     refuse_windows("a worker")

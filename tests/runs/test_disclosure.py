@@ -102,7 +102,8 @@ def test_the_documentation_has_the_list() -> None:
 
 @pytest.mark.parametrize("shares", [True, False])
 def test_check_shows_the_list_and_the_names_that_leave(tmp_path: Path, site: Site, shares: bool) -> None:
-    (tmp_path / "site.yaml").write_text(f"data: {{params: {{root: images}}}}\nshare_domains: {shares}\n")
+    allowing_all = "data: {params: {root: images}}\npolicy: {share_own_model: true}\n"
+    (tmp_path / "site.yaml").write_text(f"{allowing_all}share_domains: {shares}\n")
     shown = CliRunner().invoke(command, ["check", str(tmp_path / "site.yaml")]).stdout
     assert all(item.what in shown for item in DISCLOSURES)
     assert ("case-4701, case-4702" in shown) == shares

@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 from huggingface_hub import constants
 
+from quorate.infra import settings
 from quorate.schemas.errors import ConfigError
 from quorate.workers.models import _recommended
 from quorate.workers.models.open_clip import OpenClip
@@ -99,6 +100,19 @@ def test_checking_a_site_finds_a_changed_byte(hub_cache, tmp_path):
     assert said.exit_code == 2 and "is damaged: model.safetensors" in said.stderr
 
 
+def test_the_copy_is_beside_the_site_s_file_unless_the_variable_names_another(hub_cache, tmp_path, monkeypatch):
+    site_in(tmp_path / "site")
+    copied(NAME)
+    assert "needs no download" not in command("check", "site/site.yaml").stdout  # `quorate join` would not find it
+    Path("weights").rename("site/weights")
+    assert "its copy in site/weights is complete" in command("check", "site/site.yaml").stdout
+    monkeypatch.setattr("quorate.workers.celery_worker.main", lambda **_: print(settings.read().weights))
+    worker = ("worker", "--site", "north", "--data", "site/site.yaml")
+    assert command(*worker).stdout == "site/weights\n" and settings.read().weights == Path("weights")
+    monkeypatch.setenv("QUORATE_WEIGHTS", "stick")
+    assert command(*worker).stdout == "stick\n"
+
+
 @pytest.mark.parametrize("name", ["small", "../up", "a/b/c", "ViT-B-32:no_such_tag"])
 def test_only_a_published_model_is_copied(hub_cache, name):
     assert command("weights", name).exception.exit_code == 2 and not Path("weights").exists()
@@ -125,6 +139,7 @@ def test_the_coordinator_learns_what_a_site_lacks_and_a_copy_mends_it_without_a_
     assert f"quorate weights {NAME}@{COMMIT}" in reason
     Path("stick").rename("weights")
     assert sites.run("second", **asked).report.status == "finished"
+    Path("weights").rename("north/weights")
     said = command("predict", "second", "north/images/flat/green/001.png", "--data", "north/site.yaml")
     assert said.exit_code == 0, said.exception
 

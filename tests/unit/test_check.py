@@ -99,12 +99,31 @@ def test_an_owner_checks_a_site_before_joining_and_nothing_private_is_shown(
     code, out, err = _check(capsys, "site.yaml")
     assert (code, err) == (0, [])
     assert "# site: 45 images of 3 classes: 27 train, 9 val, 9 test" in out  # 3 domains x 3 classes x 5 images
-    assert out[-1] == "# ready to join: quorate worker --site NAME --data site.yaml"
+    assert out[-1] == "# ready to join: quorate join INVITATION"
     assert "secret-place" not in "\n".join(out)
     _cut(here / "images" / "flat" / "blue" / "001.png")
     Image.new("RGB", (8, 8)).save(here / "images" / "flat" / "loose.png")
     code, out, err = _check(capsys, "site.yaml")
     assert code == 2 and "problem" in out[-1] and err
+
+
+@pytest.mark.parametrize(
+    ("file", "step"),
+    [
+        ("my site/site.yaml", "cd 'my site' && quorate join INVITATION"),
+        ("north.yaml", "rename the file to site.yaml, then quorate join INVITATION"),
+        ("uninvited.yaml", "quorate worker --site NAME --data uninvited.yaml"),
+    ],
+)
+def test_a_site_is_told_a_command_that_uses_its_file(
+    here: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch, file: str, step: str
+) -> None:
+    (here / file).parent.mkdir(exist_ok=True)
+    (here / file).write_text(yaml.safe_dump({"data": {"params": {"root": str(here / "images")}}}))
+    if file == "uninvited.yaml":  # without a worker's key, nothing connects
+        monkeypatch.setenv("QUORATE_BUS", f"unix://{here}/redis.sock")
+        monkeypatch.setenv("QUORATE_STATE", f"unix://{here}/redis.sock")
+    assert _check(capsys, file)[1][-1] == f"# ready to join: {step}"
 
 
 def test_a_copy_of_a_training_image_among_those_to_test_on_is_named(

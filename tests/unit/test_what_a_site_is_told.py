@@ -58,6 +58,33 @@ def test_a_site_is_not_warned_of_what_cannot_happen(tmp_path):
         assert reason in (told := words("check", "site.yaml")) and "gave away" not in told
 
 
+@pytest.mark.parametrize(
+    ("policy", "expected"),
+    [
+        ({"share_own_model": True}, "loss accuracies matrices calibration validation own"),
+        ({}, "loss accuracies matrices calibration validation"),
+        ({"masks": True}, "accuracies matrices calibration validation"),
+        ({"min_count": 2}, "loss accuracies matrices"),
+        ({"per_class": False}, "loss accuracies"),
+        ({"epsilon": 3}, ""),
+        ({"epsilon": 3, "per_class": False}, ""),
+    ],
+)
+def test_check_lists_only_what_the_policy_lets_leave(tmp_path, policy, expected):
+    beginnings = {
+        "loss": "the loss",
+        "accuracies": "each client's exact accuracies",
+        "matrices": "confusion matrices, scores",
+        "calibration": "for calibration",
+        "validation": "confusion matrices and histograms",
+        "own": "two linear models",
+    }
+    site_in(tmp_path, policy=policy)
+    told = words("check", "site.yaml")
+    assert [name for name, text in beginnings.items() if f"# - {text}" in told] == expected.split()
+    assert "# - updates," in told and "# - how many images are new" in told
+
+
 def test_approval_does_not_need_the_images(tmp_path):
     (tmp_path / "images").rename(tmp_path / "unmounted")
     assert "masks do not prevent" in approval(method={"name": "logistic"})

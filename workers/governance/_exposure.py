@@ -1,7 +1,9 @@
-"""Tells the owner of a site what the sums of `logistic` show of its images, before any of them leave."""
+"""Tells the owner of a site what may leave it, and what the sums of `logistic` show of its images."""
 
 from collections.abc import Collection, Iterator
 
+from quorate.schemas.disclosure import Disclosure, disclosures
+from quorate.schemas.experiment import SiteData
 from quorate.schemas.policy import Policy
 
 SHOWS = "show whether an image was trained on, and its label, to anybody who has the sums and that image"
@@ -12,6 +14,24 @@ LABELS_READ = {2000: 95, 5000: 75}
 
 docs/inner-blocks.md has the whole table.
 """
+
+
+def may_leave(site: SiteData) -> list[Disclosure]:
+    """What leaves in the most revealing run that the site works for, without what it withholds there."""
+    policy = site.policy
+    has_all_counts = policy.per_class and policy.min_count == 1
+    most_revealing = {
+        "start_from": True,
+        "evaluate": {"per_class": policy.per_class, "thresholds": has_all_counts},
+        "privacy": {"unit": policy.unit} if policy.epsilon else None,
+        "secure_aggregation": policy.masks or site.key_holder,
+    }
+    is_allowed = {"doubt": has_all_counts, "own_model": policy.share_own_model}
+    return [
+        item
+        for item in disclosures(most_revealing)
+        if all(is_allowed.get(field, True) for field in item.fields.get("ClientResult", "").split())
+    ]
 
 
 def of_policy(policy: Policy, counts: Collection[int]) -> Iterator[str]:
