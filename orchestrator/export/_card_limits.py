@@ -20,12 +20,17 @@ ONLY_AT_HOME = (
 )
 
 
-def section(facts: AdapterFacts, rate_of_run: float | None = None) -> Iterator[str]:
-    """Nothing for a model without classes. rate_of_run: the error rate that the sections above are about."""
+def section(facts: AdapterFacts, rate_of_run: float | None = None, *, is_of_site: bool = False) -> Iterator[str]:
+    """Nothing for a model without classes.
+
+    rate_of_run: the error rate that the sections above are about. is_of_site: the model is a site's own copy, which
+    only that site's images have certified.
+    """
     if not facts.classes:
         return
     doubt = facts.doubt or Doubt()
-    points = (_probabilities(facts), NO_FLAG if doubt.unfamiliar_from is None else HAS_FLAG, _promise(doubt))
+    flag = NO_FLAG if doubt.unfamiliar_from is None else HAS_FLAG
+    points = (_probabilities(facts), flag, _promise(doubt, "this site's owners" if is_of_site else "all owners"))
     yield "## Limits of this model"
     yield "\n".join(f"- {point}" for point in points)
     if rate_of_run and rate_of_run != doubt.error_rate:
@@ -41,12 +46,13 @@ def _probabilities(facts: AdapterFacts) -> str:
     return f"Its probabilities are calibrated on validation images, with the temperature {facts.doubt.temperature:g}."
 
 
-def _promise(doubt: Doubt) -> str:
+def _promise(doubt: Doubt, owners: str) -> str:
     if doubt.error_rate is None:
         return "It promises no error rate, and is never `unsure`."
     if doubt.why_no_promise:
         return f"It is `unsure` of every image: {doubt.why_no_promise}."
-    owners = f"all owners except {doubt.left_out:,} that sent no counts" if doubt.left_out else "all owners"
+    if doubt.left_out:
+        owners += f" except {doubt.left_out:,} that sent no counts"
     return (
         f"It is `unsure` where it cannot keep an error rate of {100 * doubt.error_rate:g} %. That rate holds with "
         f"{100 * CERTAINTY:g} % certainty for the images of {owners}, taken together. It rests on "

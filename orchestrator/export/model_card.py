@@ -124,7 +124,7 @@ def write(card: CardData) -> str:
         *_card_lineage.section(card.events),
         *_accuracy(card, evaluations, scores),
         *_card_sections.sections(card.report, evaluations, card.facts.version),
-        *_card_limits.section(card.facts, evaluations.spec.get("error_rate")),
+        *_card_limits.section(card.facts, evaluations.spec.get("error_rate"), is_of_site=bool(card.site)),
         *_method(card),
         *_card_privacy.section(card.facts, card.report, first(card.events, StartedEvent), evaluations),
     ]

@@ -113,8 +113,9 @@ def reported(**facts):
     )
 
 
-def limits(doubt, rate_of_run=None):
-    return " ".join(_card_limits.section(AdapterFacts.model_construct(classes=("x", "y"), doubt=doubt), rate_of_run))
+def limits(doubt, rate_of_run=None, **more):
+    facts = AdapterFacts.model_construct(classes=("x", "y"), doubt=doubt)
+    return " ".join(_card_limits.section(facts, rate_of_run, **more))
 
 
 def test_a_promise_names_the_owners_that_it_leaves_out():
@@ -122,6 +123,7 @@ def test_a_promise_names_the_owners_that_it_leaves_out():
     one, both = reported(a=own, b={}), reported(a=own, b=own)
     assert list(sentences(one.for_report()))[-1].endswith("nor for owners that sent no counts: b")
     assert "all owners except 1 that sent no counts" in limits(one.for_model())
+    assert "for the images of this site's owners, taken" in limits(both.for_model(), is_of_site=True)
     assert "no counts" not in limits(both.for_model()) + "".join(sentences(both.for_report()))
 
 
