@@ -76,7 +76,7 @@ DISCLOSURES = (
             "metrics": "accuracy validation zero_shot examples tail tail_zero_shot tail_examples grouped_pairs "
             "copies_searched near_copies accuracy_without_copies",
         },
-        when="unless `privacy.unit` is image or group, which also rules out the next two",
+        when="unless `privacy.unit` is image or group, which also rules out all matrices and histograms",
         is_sent=lambda experiment: not keeps_scores(experiment),
     ),
     Disclosure(

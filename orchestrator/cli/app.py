@@ -45,7 +45,7 @@ COMMANDS = {
     "gateway": "Put TLS on one public port in front of your Redis and S3.",
     "relay": "Let invited sites join, and show them in Celery Flower.",
     "site": "Invite, list or remove sites.",
-    "ledger": "Show everything that has left this site.",
+    "ledger": "Show the updates and answers that have left this site.",
     "approve": "List or approve the experiments that wait for this site.",
     "keys": "Make and rotate the keys that sign tasks and answers.",
     "key-holder": "Run the second party of secure aggregation.",
