@@ -191,7 +191,16 @@ def test_two_dots_behind_a_link_lead_to_where_the_system_goes(tmp_path: Path) ->
     (found,) = read_table(_file(tmp_path, "path,label\nlink/../x/0.png,cup\n")).paths
     assert found.samefile(tmp_path / "far/x/0.png")
     with pytest.raises(DataError, match="listed twice"):
-        read_table(_file(tmp_path, "path,label\nlink/../x/0.png,cup\nfar/x/0.png,cup\n"))
+        read_table(_file(tmp_path, "path,label\nlink/../x/0.png,cup\nfar/x/0.png,pot\n"))
+
+
+def test_a_repeated_row_counts_once_unless_it_says_something_else(tmp_path: Path) -> None:
+    Image.new("RGB", (4, 4)).save(tmp_path / "0.png")
+    images = read_table(_file(tmp_path, "path,label\n0.png,cup\n./0.png,Cup\n"))
+    assert (len(images), images.classes) == (1, ("cup",)) and "left out (a repeated row)" in images.notes[0]
+    for column in ("split", "client", "group"):
+        with pytest.raises(DataError, match=r"row 3: .* is listed twice"):
+            read_table(_file(tmp_path, f"path,label,{column}\n0.png,cup,train\n0.png,cup,test\n"))
 
 
 def test_a_wrong_path_is_told_before_the_files_behind_it_are_looked_at(root: Path) -> None:

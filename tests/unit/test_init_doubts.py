@@ -91,12 +91,32 @@ def test_images_beside_test_are_no_classes_if_a_table_has_some() -> None:
     assert found("data").images.classes == PETS
 
 
+@pytest.mark.parametrize(
+    ("again", "objective"), [("cat", "single_label"), ("CAT", "single_label"), ("DOG", "multi_label")]
+)
+def test_a_table_may_repeat_an_image_and_spell_labels_in_another_case(again: str, objective: str) -> None:
+    paths = photos("data/images/{i}.png", i=range(20))
+    rows = [f"{path.name},{PETS[i % 2]}\n" for i, path in enumerate(paths)]
+    Path("data/a.csv").write_text("".join(["image,label\n", *rows, f"{paths[0].name},{again}\n"]), encoding="utf-8")
+    images = found("data").images
+    assert (len(images), images.classes, images.objective) == (20, PETS, objective)
+
+
+def test_folds_that_overlap_are_no_patients() -> None:
+    for i, path in enumerate(photos("all/{c}/{i}.png", i=range(15))):
+        for fold in set(range(5)) - {i % 5}:
+            (folder := Path(f"data/fold{fold}/{path.parent.name}")).mkdir(parents=True, exist_ok=True)
+            shutil.copy(path, folder)
+    images = found("data").images
+    assert (images.classes, len(images), len(set(images.groups))) == (PETS, 120, 30)
+
+
 def test_a_question_says_why_a_column_is_not_offered() -> None:
     paths = photos("data/images/{i}.png", i=range(20))
     rows = [f"{path.name},user{i % 3},{PETS[i % 2]}\n" for i, path in enumerate(paths)]
-    again = f"{paths[0].name},user1,cat\n"
+    again = f"{paths[0].name},user1,#REF!\n"
     Path("data/legend.csv").write_text("".join(["image,user,animal\n", *rows, again]), encoding="utf-8")
-    with pytest.raises(Question, match=r"--column label=animal does not work: .* is listed twice"):
+    with pytest.raises(Question, match=r"--column labels=animal does not work: .*#REF!"):
         quorate.init("data")
 
 

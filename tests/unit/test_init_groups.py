@@ -1,12 +1,15 @@
 """The search for groups: `quorate init` keeps together what names, folders, tables and DICOM tie together."""
 
+import shutil
 from pathlib import Path
 
 import numpy as np
 import pytest
+from click.testing import CliRunner
 from PIL import Image
 
 import quorate
+from quorate.orchestrator.cli.data import data
 from quorate.schemas.errors import DataError, PluginError
 from quorate.schemas.experiment import Data
 from quorate.workers.data._group_rules import NamePattern
@@ -158,3 +161,21 @@ def test_one_id_of_two_issuers_means_two_patients() -> None:
 def test_dicom_files_without_any_id_are_warned_of() -> None:
     scans("data/{c}/{c}{i}.dcm", PatientID="", StudyInstanceUID="")
     assert "warning: DICOM files without a patient id or a study: 10" in found("data").said
+
+
+def test_patients_in_a_table_for_each_class_are_used_beside_the_names() -> None:
+    scenes = _scenes("{c}/s{g}_{i}.png", 48)
+    for pet in PETS:  # a patient has two scenes, which do not look alike; pandas leaves the first cell empty
+        rows = [f"{g},{path.name},{pet}{g // 4}\n" for path, g in scenes.items() if path.parent.name == pet]
+        Path(f"data/{pet}.csv").write_text("".join([",image,patient id\n", *rows]), encoding="utf-8")
+    assert len(set(found("data", "--layout", "{class}/*").images.groups)) == 24
+
+
+@pytest.mark.slow
+def test_icons_of_one_style_are_no_groups_against_their_split() -> None:
+    assert CliRunner().invoke(data, ["icons", "all", "--owners", "3"]).exit_code == 0
+    for name in ("bag", "battery", "book", "briefcase"):
+        for folder in Path("all").glob(f"*/*/{name}"):
+            shutil.copytree(folder, "data" / folder.relative_to("all"))
+    result = found("data")
+    assert len(result.images.classes) == 4 and not result.images.groups and "both sides" not in result.said

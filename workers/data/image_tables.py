@@ -18,7 +18,7 @@ from pydantic import TypeAdapter, ValidationError
 from quorate.schemas.base import Label, Shown
 from quorate.schemas.collected_errors import ErrorCollector
 from quorate.schemas.errors import DataError
-from quorate.schemas.names import matching_name
+from quorate.schemas.names import matching_name, reading
 from quorate.schemas.objective import Objective
 from quorate.schemas.validation_errors import shorten, suggestion
 from quorate.workers.data._dicom_files import without_extras
@@ -82,21 +82,22 @@ def read_table(
     """The images of a table, or of all that match a path with fields, sorted by domain, class and path.
 
     The data set `csv` explains the parameters. index: the images to find by name; without it, relative paths start at
-    the table's folder. Raises DataError, also for a file with one label that is listed twice.
+    the table's folder. Raises DataError, also for a file with one label that is listed twice in different ways.
     """
     files = matching_files(file)
     tables = [open_image_table(path, columns or {}, encoding, label_columns, header=header) for path in files]
     _refuse_unlike(tables)
     finders = [TableFiles(path, fields, index) for path, fields in files.items()]
-    unlabelled: list[Path] = []
-    rows = _rows(list(zip(tables, finders, strict=True)), separator, unlabelled, one_hot=one_hot)
+    unlabelled, repeated = list[Path](), list[str]()
+    rows = _rows(list(zip(tables, finders, strict=True)), separator, unlabelled, repeated, one_hot=one_hot)
     listed = _listed(rows, file, classes or {}, on_unreadable)
     if not tables[-1].text.ended:
         _refuse_truncated(listed, tables[-1])
     named = {*unlabelled, *(image.path for image in listed)} if index else set()
     listed, extras = without_extras(listed)
     images = _built(listed, "single_label" if one_hot else tables[0].objective, file, on_unreadable)
-    images = replace(images, notes=(*left_out(list(map(str, unlabelled)), "no label"), *extras))
+    unused = (*left_out(list(map(str, unlabelled)), "no label"), *left_out(repeated, "a repeated row"))
+    images = replace(images, notes=(*unused, *extras))
     images = with_groups(images, groups, index.root if index else next(iter(files)).parent)
     images = _with_notes(with_patients(images), tables, index, named)
     if "split" in tables[0].places:
@@ -186,14 +187,19 @@ def _without_garbage_collection() -> Iterator[None]:
 
 
 def _rows(
-    tables: Sequence[tuple[ImageTable, TableFiles]], separator: str | None, unlabelled: list[Path], *, one_hot: bool
+    tables: Sequence[tuple[ImageTable, TableFiles]],
+    separator: str | None,
+    unlabelled: list[Path],
+    repeated: list[str],
+    *,
+    one_hot: bool,
 ) -> Iterator[ListedImage]:
     """The rows below the headers. Adds files without a label to `unlabelled`. Raises DataError for all wrong rows.
 
-    A file may be listed only once, or it could be both trained on and tested on. With several labels or
-    captions its rows are joined later, and a row gives an image for each of its texts.
+    A file counts only once, or it could be both trained on and tested on: a row that says the same again goes to
+    `repeated`. With several labels or captions its rows are joined later, and a row gives an image for each text.
     """
-    seen, problems = set[str](), ErrorCollector()
+    seen, problems = dict[str, ListedImage](), ErrorCollector()
     for table, files in tables:
         known: dict[Column, dict[str, Any]] = {column: {} for column in table.places}
         for number, cells in table.text.rows(table.text.top + table.has_header):
@@ -208,18 +214,28 @@ def _rows(
                 if texts is not None and one_hot and len(texts) != 1:
                     hint = "with one_hot, each row needs exactly one"
                     raise DataError(f"{at}{len(texts)} of the label_columns have a 1", hint=hint)
-                if (texts is None or one_hot) and str(image.path) in seen:
-                    hint = "keep one row for it, or name the column as `labels` if it has several"
-                    raise DataError(f"{at}{image.path} is listed twice", hint=hint)
+                image = image._replace(label=texts[0]) if texts and one_hot else image
+                if (texts is None or one_hot) and (earlier := seen.get(str(image.path))):
+                    _refuse_contradiction(earlier, image)
+                    repeated.append(str(image.path))
+                    continue
             except DataError:
                 with problems.collecting():
                     raise
                 continue
-            seen.add(str(image.path))
+            seen[str(image.path)] = image
             yield from [image] if texts is None else (image._replace(label=text) for text in texts or [""])
     problems.raise_errors()
     if unlabelled and not seen:
         raise DataError(f"{tables[0][0].text.file}: no row has a label", hint="fill them in, or name another column")
+
+
+def _refuse_contradiction(earlier: ListedImage, image: ListedImage) -> None:
+    """Refuse a second row for a file with another label, owner, group or part of the split. Raises DataError."""
+    one, other = (row._replace(label=reading(row.label), at="") for row in (earlier, image))
+    if one != other:
+        hint = "keep one row for it, or name the column as `labels` if it has several"
+        raise DataError(f"{image.at}{image.path} is listed twice", hint=hint)
 
 
 def _texts(cells: Sequence[str], table: ImageTable, separator: str | None, at: str) -> list[str]:

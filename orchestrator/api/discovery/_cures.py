@@ -69,6 +69,8 @@ def _other_owners(trial: Trial, doubt: Doubt, layout: Sequence[str]) -> Iterator
     if doubt.kind in ("copies", "stray"):
         names = Counter(trial.images.clients or trial.images.domains).most_common(MOST_FOLDERS)
         yield from (Lead(with_owners_as(literal(name))) for name, _ in names)
+        if doubt.kind == "copies":  # folds may overlap, so that none has all images
+            yield Lead(with_owners_as("*"))
     elif doubt.kind == "storage":
         yield Lead(with_owners_as("*"))
     elif trial.reading.name == "folder" and doubt.is_grave and doubt.kind != "numbering":

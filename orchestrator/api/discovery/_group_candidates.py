@@ -128,9 +128,9 @@ def _name_patterns(stems: Sequence[str]) -> list[str]:
 
 
 def _sheet(file: Path, encoding: str | None) -> Sheet | None:
-    """A table with a header; None for anything else."""
+    """A table with a header, whose first cell may be empty, as pandas writes it; None for anything else."""
     with suppress(DataError):
-        table = open_table(file, lambda cells: min(3, sum(map(bool, cells))), encoding)
+        table = open_table(file, lambda cells: min(3, any(cells) + sum(map(bool, cells[1:]))), encoding)
         header, *rows = [cells for _, cells in table.rows(table.top)] or [[]]
         names = [plain(name) for name in header]
         unique = [name if names.count(plain(name)) == 1 else "" for name in header]

@@ -8,6 +8,7 @@ import json
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
+from functools import cached_property
 from itertools import chain, islice, zip_longest
 from math import sqrt
 from pathlib import Path
@@ -16,6 +17,7 @@ import numpy as np
 
 from quorate.orchestrator.api.discovery._group_candidates import Candidate, path_candidates, table_candidates
 from quorate.orchestrator.api.discovery._pictures import look_of
+from quorate.orchestrator.api.discovery.icons import has_icons
 from quorate.workers.data._group_rules import joined
 from quorate.workers.data._opened_once import remembering_files
 from quorate.workers.data.images import Images
@@ -104,7 +106,12 @@ class GroupSearch:
         needed = VERY_ALIKE if has_groups or are_kinds else ALIKE
         is_alike = wins >= needed and (wins - 0.5) * sqrt(independent) >= CERTAINTY * SPREAD
         is_named = candidate.is_named and can_be_split and not has_groups
-        return Found(candidate, wins, is_alike) if is_alike or is_named else None
+        return Found(candidate, wins, is_alike) if is_named or (is_alike and not self._are_split_icons) else None
+
+    @cached_property
+    def _are_split_icons(self) -> bool:
+        """Different icons in one style look like copies, so their likeness is no reason to doubt a given split."""
+        return bool(self._images.parts) and has_icons(self._images.paths)
 
     def _pairs(self, keys: Sequence[str], groups: Sequence[str]) -> Iterator[tuple[int, int]]:
         """Pairs with the same key that are not in one group yet: first one of each key, then a second, and so on."""
@@ -167,9 +174,11 @@ def _distinct(candidates: Iterable[Candidate]) -> Iterator[Candidate]:
 
 
 def _merit(found: Found) -> tuple[bool, float]:
-    """Named candidates come first if they tie most images."""
+    """Named candidates come first if they tie most images, or are columns: a table may cover only one class."""
     tied = _tied_share(found.candidate.keys)
-    return found.candidate.is_named and tied > 0.5, (found.wins - 0.5) * tied
+    return found.candidate.is_named and (tied > 0.5 or not isinstance(found.candidate.rule, str)), (
+        found.wins - 0.5
+    ) * tied
 
 
 def _covers(wide: Candidate, narrow: Candidate) -> bool:

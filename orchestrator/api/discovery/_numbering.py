@@ -16,9 +16,9 @@ FEWEST = 5
 CLASSES, FOLDERS, PICTURES = 8, 4, 3
 """Classes and folders that are compared, and pictures of each class in each folder."""
 
-UNRELATED, LEAD = 0.56, 0.1
+UNRELATED, LEAD = 0.56, 0.2
 """By chance, a picture of the same class is closer than one of another in half of all comparisons. This is the largest
-share across folders, and how much larger it must be within them."""
+share across folders, and how much larger it must be within them. With two folders, chance often gives 0.1."""
 
 Cells = dict[tuple[str, str], list[Path]]
 
@@ -34,7 +34,7 @@ def is_numbering(paths: Sequence[Path], folders: Sequence[str], labels: Sequence
         return False
     places, names = (np.array([look[i] for look in looks]) for i in (0, 1))
     likeness = np.array([[one.likeness(other) for *_, other in looks] for *_, one in looks])
-    within, across = [], []
+    within, across = list[np.ndarray](), list[np.ndarray]()
     for i, row in enumerate(likeness):
         for place in set(places):
             mates = (places == place) & (names == names[i]) & (np.arange(len(looks)) != i)

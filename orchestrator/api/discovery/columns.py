@@ -2,7 +2,9 @@
 
 import re
 import shlex
+from collections import Counter
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from difflib import get_close_matches
 from functools import cached_property
@@ -11,8 +13,9 @@ from typing import Any
 from quorate.orchestrator.api.discovery._options import Option, Question
 from quorate.orchestrator.api.discovery.sheets import Sheet
 from quorate.schemas.errors import DataError
+from quorate.schemas.names import reading
 from quorate.workers.data.image_tables import _NO_LABEL
-from quorate.workers.data.image_texts import FLAGS
+from quorate.workers.data.image_texts import FLAGS, split_labels
 from quorate.workers.data.part_names import part_named
 from quorate.workers.data.table_columns import TARGETS, flag_columns, is_group_name, plain
 from quorate.workers.data.train_test_split import PARTS
@@ -81,6 +84,15 @@ class Columns:
             return self.sheet.values(self.target)
         rows = zip(*self.flags.values(), strict=True)
         return ["|".join(name for name, is_set in zip(self.flags, row, strict=True) if is_set) for row in rows]
+
+    @property
+    def tags(self) -> Counter[str]:
+        """How often each label occurs in a column with several for each image."""
+        found = Counter[str]()
+        for cell in self.labels if "labels" in self.roles else ():
+            with suppress(DataError):  # reported with its row when the table is read
+                found.update(split_labels(cell, None, ""))
+        return found
 
     @property
     def candidates(self) -> list[int]:
@@ -177,7 +189,8 @@ class Columns:
         cells, paths = self.sheet.values(column), self.sheet.values(self.sheet.path)
         is_plural = plain(self.sheet.header[column]).endswith("labels")
         separators = re.compile(r"^\[|[|;,]|^$" if is_plural else r"^\[|\|")
-        return any(map(separators.search, cells)) or len(set(zip(paths, cells, strict=True))) > len(set(paths))
+        pairs = set(zip(paths, map(reading, cells), strict=True))
+        return any(map(separators.search, cells)) or len(pairs) > len(set(paths))
 
     def _in_words(self, column: int) -> int:
         """The column, or one that has a word for each of its numbers."""

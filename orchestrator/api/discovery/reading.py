@@ -23,7 +23,7 @@ class Reading:
     score: how likely it is meant, among readings of the same images; 0 is plausible. notes: sentences for the user.
     question: what the user must decide before it can be used. dropped: the images that it leaves out, although
     they may have a class. tables: those beside the images. label_column: the column with the classes, if there is
-    one. other_columns: those that could take its place.
+    one. other_columns: those that could take its place. tags: the labels, if an image may have several.
     """
 
     name: str
@@ -39,6 +39,7 @@ class Reading:
     tables: Sequence[Path] = ()
     label_column: str = ""
     other_columns: Sequence[str] = ()
+    tags: Counter[str] = field(default_factory=Counter)
 
     def changed(self, params: Mapping[str, Any], *notes: str) -> Self:
         """The reading with more parameters and notes."""

@@ -161,8 +161,9 @@ def _without_classes(tree: FileTree, choices: Choices) -> DataError:
 def _with_one_spelling(reading: Reading) -> Reading:
     """The reading with the commonest spelling for classes such as `oak tree` and `Oak_Tree`."""
     names, notes = dict[str, str](), []
-    for variants in separator_variants(reading.classes):
-        chosen = max(variants, key=reading.classes.__getitem__)
+    counts = reading.classes or reading.tags
+    for variants in separator_variants(counts):
+        chosen = max(variants, key=counts.__getitem__)
         names |= {name: chosen for name in variants if name != chosen}
         notes.append(f"{' and '.join(map(repr, variants))} are one class, {chosen!r}")
     return reading.changed({"classes": names}, *notes) if names else reading

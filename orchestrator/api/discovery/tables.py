@@ -65,6 +65,7 @@ class TableSearch:
             option=(str(file),),
             images=len(set(paths)) + sum(columns.unlabelled for columns, _ in tables),
             classes=Counter(row.label for row in rows) if "label" in first.roles or "one_hot" in params else Counter(),
+            tags=sum((columns.tags for columns, _ in tables), Counter[str]()),
             owners=tuple(sorted(set(first.sheet.values(first.roles["client"])))) if "client" in first.roles else (),
             score=_score(first, rows, levels, has_fields=bool(fields)),
             question=next((row.question(file) for row in rows if row.rival), None) or first.question(),
