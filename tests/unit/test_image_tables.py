@@ -200,7 +200,9 @@ def test_a_repeated_row_counts_once_unless_it_says_something_else(tmp_path: Path
     assert (len(images), images.classes) == (1, ("cup",)) and "left out (a repeated row)" in images.notes[0]
     for column in ("split", "client", "group"):
         with pytest.raises(DataError, match=r"row 3: .* is listed twice"):
-            read_table(_file(tmp_path, f"path,label,{column}\n0.png,cup,train\n0.png,cup,test\n"))
+            read_table(
+                _file(tmp_path, f"path,label,{column}\n0.png,cup,train\n0.png,cup,test\n"), columns={column: column}
+            )
 
 
 def test_a_wrong_path_is_told_before_the_files_behind_it_are_looked_at(root: Path) -> None:

@@ -211,11 +211,9 @@ def _rows(
                     unlabelled.append(image.path)
                     continue
                 texts = None if table.objective == "single_label" else _texts(cells, table, separator, at)
-                if texts is not None and one_hot and len(texts) != 1:
-                    hint = "with one_hot, each row needs exactly one"
-                    raise DataError(f"{at}{len(texts)} of the label_columns have a 1", hint=hint)
-                image = image._replace(label=texts[0]) if texts and one_hot else image
-                if (texts is None or one_hot) and (earlier := seen.get(str(image.path))):
+                if texts is not None and one_hot:
+                    image, texts = image._replace(label=_only_label(texts, at)), None
+                if texts is None and (earlier := seen.get(str(image.path))):
                     _refuse_contradiction(earlier, image)
                     repeated.append(str(image.path))
                     continue
@@ -228,6 +226,14 @@ def _rows(
     problems.raise_errors()
     if unlabelled and not seen:
         raise DataError(f"{tables[0][0].text.file}: no row has a label", hint="fill them in, or name another column")
+
+
+def _only_label(labels: Sequence[str], at: str) -> str:
+    """The label of a row with one_hot. Raises DataError."""
+    if len(labels) != 1:
+        hint = "with one_hot, each row needs exactly one"
+        raise DataError(f"{at}{len(labels)} of the label_columns have a 1", hint=hint)
+    return labels[0]
 
 
 def _refuse_contradiction(earlier: ListedImage, image: ListedImage) -> None:
