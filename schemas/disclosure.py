@@ -126,7 +126,8 @@ DISCLOSURES = (
         {"ClientResult": "private", "Label": "private", "metrics": "private_lost"},
     ),
     Disclosure(
-        "the number of its files, and digests of them under a secret key, by which its workers compare their data",
+        "the number of its files, and digests of them, of its host's name and of its data settings under a secret "
+        "key, by which its workers compare their data",
         {"Claim": "host config digests key_id files"},
     ),
     Disclosure(

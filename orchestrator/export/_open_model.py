@@ -97,6 +97,6 @@ def _notes(model: Classifier, plugins: Collection[str] | None) -> Iterator[str]:
     if facts.client is None and facts.inner_blocks:
         yield "this model is for the owners that trained it; for images of another site, add --group visitors"
     if "unfamiliar" not in model._flags.names:
-        yield "this model has no flag for unfamiliar images: it classifies any image"
+        yield "this model has no flag for unfamiliar images (a new run of logistic on 100 or more images has one)"
     if facts.doubt and facts.doubt.why_no_promise:
         yield f"this model is unsure of every image: {facts.doubt.why_no_promise}"
