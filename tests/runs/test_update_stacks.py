@@ -81,7 +81,7 @@ def test_updates_that_are_needed_one_by_one_are_not_stacked(tmp_path, uploads, c
 
 
 def test_a_pool_that_does_not_say_that_it_stacks_gets_a_grant_for_each_client(tmp_path, uploads, monkeypatch):
-    monkeypatch.setattr(worker, "knows_stacks", lambda sender: False)
+    monkeypatch.setattr(worker, "_is_since", lambda sender, minor: minor < 7)
     run(together(tmp_path), tmp_path)
     assert len(uploads) == 8
 
