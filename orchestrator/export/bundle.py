@@ -47,7 +47,7 @@ config = json.loads((here / "config.json").read_text(encoding="utf-8"))
 classes, thresholds = config["classes"], config.get("thresholds")
 clip, preprocess = open_clip.create_model_from_pretrained({backbone}){activation}
 adapter = torch.export.load(here / "adapter.pt2").module()  # {input} -> {output}
-flags = torch.export.load(here / "flags.pt2").module() if config["flags"] else lambda x, probabilities: {{}}
+flags = torch.export.load(here / "flags.pt2").module() if config["flags"] else None
 {texts}
 def answer(path):
     """The probabilities of the classes, and each flag of the model by name."""
@@ -55,7 +55,8 @@ def answer(path):
     with torch.no_grad():
         x = {argument}
         probabilities = {result}
-        return probabilities[0].tolist(), {{name: bool(flag) for name, flag in flags(x, probabilities).items()}}
+        found = flags(x, probabilities) if config["flags"] else {{}}
+    return probabilities[0].tolist(), {{name: bool(flag) for name, flag in found.items()}}
 
 def classify(path):
     return answer(path)[0]

@@ -27,7 +27,7 @@ from quorate.orchestrator.storage.journal import Journal
 from quorate.schemas.base import canonical, digest
 from quorate.schemas.decisions import Asked, read_entry
 from quorate.schemas.messages import ALL, BlobRef, ClientResult, Manifest, Rejected, TaskFailure
-from quorate.schemas.run_records import Event, OpenTask
+from quorate.schemas.run_records import Commit, Event, OpenTask
 from quorate.workers.codecs.raw import Raw
 from quorate.workers.execution.worker import Worker
 from quorate.workers.method import State
@@ -68,6 +68,7 @@ class Door:
     def hear(self, author: str, body: str, kind: str = "train") -> RunState:
         """What the state is after that entry."""
         state = RunState(self.plan.experiment.rounds, journal=Journal(self.events.append), model=State({ALL: MODEL}))
+        state.commit = Commit.model_construct(descriptions=())  # a real state is loaded from one
         admission = Admission(self.plan, Commits(RUN, self.blobs), state, Simulator.of(self.plan, virtual=True))
         task = OpenTask.model_validate(
             {"task_id": TASK, "kind": kind, "base": 0, "clients": ("ann", "bob"), "asked_at": 0.0}

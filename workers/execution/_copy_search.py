@@ -41,6 +41,7 @@ from quorate.workers.execution.evaluation import Evaluation
 from quorate.workers.execution.resources import Resources
 from quorate.workers.method import Method
 from quorate.workers.own_model import OutOfTime
+from quorate.workers.plugins import load
 from quorate.workers.setting import Setting
 
 MOST_SEARCHED = 1000
@@ -70,10 +71,14 @@ class CopySearch:
     encodes: int = 0
 
     @classmethod
-    def of(cls, task: Task, setting: Setting, method: Method, resources: Resources) -> Self:
-        """Among all owners here. If they have different backbones, only among those of the task."""
+    def of(cls, task: Task, setting: Setting, resources: Resources) -> Self:
+        """Among all owners here. If they have different backbones, only among those of the task.
+
+        That takes the method of the run, because a task has only the variant for its backbone.
+        """
         here, blobs = resources.owners_in(task), resources.blobs
         owners = here.clients | here.held_out
+        method: Method = load("quorate.workers.methods", setting.experiment.method, allowed=resources.allowed)
         names = [slot.client for slot in task.clients if slot.client in owners] if method.traits.mixed else owners
         due = math.inf if blobs.files else blobs.retry_until  # a run in one process has a virtual clock
         return cls(task.run, setting, resources, [owners[name] for name in names], due)

@@ -144,7 +144,7 @@ class ClientTask:
                 results |= with_doubt(results, clients, self._owners, self.setting.experiment)
             self._compare(clients, results)
             if self._may_be_last:
-                CopySearch.of(self.task, self.setting, self.method, self.resources).add_to(results, evaluated)
+                CopySearch.of(self.task, self.setting, self.resources).add_to(results, evaluated)
         self.keep(list(results.values()))
         if self.setting.experiment.privacy or not self.setting.experiment.evaluate.per_class:
             results = {client: result._without_doubt() for client, result in results.items()}
