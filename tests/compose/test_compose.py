@@ -405,6 +405,8 @@ def test_a_site_in_a_container_joins_through_the_gateway_and_gets_a_model(public
     while not re.search(r"north +online", compose(*operator, "quorate", "site", "list")):
         assert inspected(containers("site"))[0]["RestartCount"] == 0, compose("logs", "--no-color", "site")
         time.sleep(2)
+    if "clinic" in compose(*operator, "quorate", "site", "list"):  # an earlier test added it, and it has no worker
+        compose(*operator, "quorate", "site", "remove", "clinic")
     compose(*operator, "quorate", "init", "--to", "runs/joint.yaml", "--backbone", "tiny")
     compose(*operator, "quorate", "submit", "runs/joint.yaml", "--set", "rounds.versions=1")
     assert '"finished"' in compose(*operator, "quorate", "watch", "joint", "--json", timeout_s=600)
