@@ -27,6 +27,7 @@ from quorate.schemas.messages import ALL
 from quorate.workers.class_texts import PUBLISHED
 from quorate.workers.data.features import Features
 from quorate.workers.data.shapes import generator
+from quorate.workers.models._recommended import REVISION
 from quorate.workers.models.open_clip import OpenClip
 from quorate.workers.setting import agree
 
@@ -126,7 +127,7 @@ def test_load_py_and_onnx_predict_the_same(
 ) -> None:
     exported, expected = result.export("exported", onnx=True), result.predict_proba(NEW[0])
     assert json.loads((exported / "config.json").read_text())["backbone"]["params"] == {
-        "repo": PUBLISHED,
+        "repo": f"{PUBLISHED}@{REVISION}",
         "precision": "auto",
     }
     assert torch.equal(open_clip.get_tokenizer("local-dir:exported/backbone")(TEXTS), siglip._tokenizer(TEXTS))
