@@ -137,7 +137,8 @@ def test_load_py_and_onnx_predict_the_same(
     np.testing.assert_allclose([program["probabilities"]], expected, atol=1e-3)
     pixels = result.model.preprocess(Path(NEW[0]).read_bytes())[None]
     torch.testing.assert_close(program["clip"].encode_image(pixels), siglip.encode_images(pixels), atol=1e-4, rtol=0)
-    (found,) = onnxruntime.InferenceSession(exported / "model.onnx").run(None, {"images": pixels.numpy()})
+    session = onnxruntime.InferenceSession(exported / "model.onnx")
+    (found,) = session.run(["probabilities"], {"images": pixels.numpy()})
     np.testing.assert_allclose(found, expected, atol=5e-3)
 
 

@@ -191,15 +191,16 @@ def test_a_tower_without_such_blocks_uses_its_embedding_and_says_so():
 
 
 @pytest.mark.slow
-def test_the_export_its_model_for_visitors_and_onnx_predict_the_same(wide, narrow, monkeypatch):
+def test_the_export_its_model_for_visitors_and_onnx_predict_the_same(wide, monkeypatch):
     exported, file = wide.export("exported", onnx=True), files("flat")[0]
     monkeypatch.setattr(sys, "argv", ["load.py", str(file)])
     monkeypatch.setattr(sys, "path", list(sys.path))
-    for program, result in ((exported, wide), (exported / "visitors", narrow)):
+    for program, result in ((exported, wide), (exported / "visitors", quorate.load(wide.folder, group="visitors"))):
         found = runpy.run_path(str(program / "load.py"))["probabilities"]
         np.testing.assert_allclose([found], result.predict_proba(file), atol=2e-3)
     pixels = wide.model.preprocess(file.read_bytes())[None]
-    (found,) = onnxruntime.InferenceSession(exported / "model.onnx").run(None, {"images": pixels.numpy()})
+    session = onnxruntime.InferenceSession(exported / "model.onnx")
+    (found,) = session.run(["probabilities"], {"images": pixels.numpy()})
     np.testing.assert_allclose(found, wide.predict_proba(file), atol=5e-3)
     np.testing.assert_allclose(wide.model(pixels), wide.predict_proba(file), atol=1e-3)
     assert "is for the owners that trained it" in (exported / "README.md").read_text()
