@@ -101,12 +101,13 @@ def download(repo: str) -> Path:
 
     The hub is not asked about a model that is cached: a site may have no internet, and the weights must not change.
     """
-    from huggingface_hub import HfApi, snapshot_download  # noqa: PLC0415
+    from huggingface_hub import HfApi, constants, snapshot_download  # noqa: PLC0415
 
     name, _, revision = repo.partition("@")
     if cached := cached_folder(name, revision or None):
         return cached
-    HfApi().model_info(name, timeout=ANSWER_S)  # the download itself would wait for ever behind a silent firewall
+    if not constants.HF_HUB_OFFLINE:
+        HfApi().model_info(name, timeout=ANSWER_S)  # the download itself would wait for ever behind a silent firewall
     # Only snapshots: a mirror may give single files another revision, which would hide the cached weights.
     folder = Path(snapshot_download(name, revision=revision or None, allow_patterns=[CONFIG], tqdm_class=_HiddenBar))
     _kind(_read(folder / CONFIG), Path(name))  # before gigabytes are downloaded
