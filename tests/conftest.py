@@ -37,3 +37,9 @@ def pytest_collection() -> Iterator[None]:
         gc.freeze()
         gc.enable()
         atexit.register(gc.unfreeze)  # or nanobind reports leaks
+
+
+@pytest.fixture(autouse=True)
+def _default_folder_of_weights() -> None:
+    """A command with a site's file sets this variable, and one that ends early in this process leaves it behind."""
+    os.environ.pop("QUORATE_WEIGHTS", None)
