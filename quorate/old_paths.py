@@ -1,4 +1,4 @@
-"""Import paths of releases before 0.3 keep working, with a warning that names the new one.
+"""Import paths of earlier releases keep working, with a warning that names the new one.
 
 `workers.method` is now `quorate.workers.method`. An old name is ours only where nobody else has a package of that name.
 `old_paths.pth` lies beside the installed package and loads this module when Python starts.
@@ -26,17 +26,27 @@ IN_OTHER_FOLDERS = (
     ("orchestrator", "orchestrator.simulation", "latencies latencies.lognormal latencies.none latencies.trace"),
     ("orchestrator", "orchestrator.simulation", "presences presences.always presences.sessions"),
     ("orchestrator", "orchestrator.storage", "commits journal keys migration"),
-    ("quorate.infra", "infra.formats", "_workbook tables text_encoding workbooks yaml_files"),
+    ("quorate.infra", "infra.formats", "tables text_encoding workbooks yaml_files"),
     ("quorate.infra", "infra.local", "child_process forked_process free_ports local_flower local_servers"),
+    ("quorate.orchestrator.api", "orchestrator", "discovery"),
+    ("quorate.orchestrator.api", "orchestrator.discovery", "_joint_experiment new_experiment"),
+    ("quorate.orchestrator.api", "orchestrator.discovery", "data_warnings image_shapes leak_checks"),
+    ("quorate.orchestrator.api._scoring", "orchestrator.discovery", "labelled"),
+    (
+        "quorate.orchestrator.api.discovery",
+        "orchestrator.discovery",
+        "_cures _decision _doubts _group_candidates _groups _numbering _options _pictures _trial columns folders "
+        "given_table huggingface icons levels masks reading search sheets split_lists summary table_rows tables",
+    ),
     ("quorate.orchestrator.cli", "orchestrator.api", "findings launcher run_names signals starting_message"),
     ("quorate.workers", "workers.inference", "adapter_file classifier onnx_model"),
     ("quorate.workers.data", "workers.pixels", "bit_depth decoding decoding_processes image_files image_transform"),
     ("quorate.workers.data", "workers.pixels", "dicom dicom_compression dicom_display other_formats"),
     ("workers.data", "workers.data.shapes", "canvas strokes styles"),
 )
-"""Modules that have kept their names: the old folder, the new one, and the names."""
+"""Modules that have kept their names, apart from a leading underscore: the old folder, the new one, and the names."""
 MOVED = {
-    **{f"{old}.{name}": f"{new}.{name}" for old, new, names in IN_OTHER_FOLDERS for name in names.split()},
+    **{f"{old}.{name}": f"{new}.{name.lstrip('_')}" for old, new, names in IN_OTHER_FOLDERS for name in names.split()},
     "infra.celery_reader": "infra.celery_transport",
     "infra.documents": "infra.yaml_files",
     "infra.encodings": "infra.text_encoding",
@@ -118,6 +128,7 @@ MOVED = {
     "orchestrator.view": "orchestrator.monitoring.progress_display",
     "orchestrator.vigil": "orchestrator.engine.liveness",
     "orchestrator.wording": "orchestrator.formatting",
+    "quorate.infra._workbook": "infra.formats._workbook",
     "quorate.orchestrator.cli.runner": "orchestrator.api.launcher",
     "quorate.orchestrator.engine.tasks": "orchestrator.engine.task_state",
     "quorate.orchestrator.experiment.plugins": "orchestrator.experiment.plugin_list",

@@ -11,8 +11,8 @@ import torch
 from benchmarks import markdown
 from quorate.infra import logs, settings
 from quorate.orchestrator.api._review import suspects
-from quorate.orchestrator.api._scoring.labelled import Labelled, read_labelled
-from quorate.orchestrator.api.discovery.reading import Choices
+from quorate.orchestrator.discovery.labelled import Labelled, read_labelled
+from quorate.orchestrator.discovery.reading import Choices
 
 CHANGED, LOOKED_AT = 0.05, 0.1
 HEAD = ("set", "images", "classes", "found, %", "worst seed, %", "doubted without changes, %")

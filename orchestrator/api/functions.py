@@ -58,8 +58,8 @@ def init(
     verbose: whether to print on stderr what was found and what was left out. Raises DataError, ConfigError.
     """
     logs.set_up_library()
-    from quorate.orchestrator.api.discovery.reading import Choices  # noqa: PLC0415
-    from quorate.orchestrator.api.new_experiment import propose, run_name  # noqa: PLC0415
+    from quorate.orchestrator.discovery.new_experiment import propose, run_name  # noqa: PLC0415
+    from quorate.orchestrator.discovery.reading import Choices  # noqa: PLC0415
 
     source = Path(os.path.expanduser(images)).absolute()
     choices = Choices.checked(layout, exclude, columns or {}, root, encoding, classes=rename)
@@ -188,7 +188,7 @@ def evaluate(
     """
     logs.set_up_library()
     from quorate.orchestrator.api._scoring import evaluation  # noqa: PLC0415
-    from quorate.orchestrator.api.discovery.reading import Choices  # noqa: PLC0415
+    from quorate.orchestrator.discovery.reading import Choices  # noqa: PLC0415
     from quorate.workers.standard_settings import standard_settings  # noqa: PLC0415
 
     choices = Choices.checked(layout, exclude, columns or {}, root, encoding, classes=rename)

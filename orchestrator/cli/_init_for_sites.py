@@ -9,11 +9,11 @@ import click
 from quorate.infra.access.key_folder import KeyFolder
 from quorate.infra.access.keyring import Member
 from quorate.infra.settings import Settings
-from quorate.orchestrator.api._joint_experiment import MASKS_FROM, joint_experiment
 from quorate.orchestrator.api.findings import Findings
-from quorate.orchestrator.api.new_experiment import run_name
 from quorate.orchestrator.cli.keys import keyed_settings
 from quorate.orchestrator.cli.site_checks import check_sites
+from quorate.orchestrator.discovery.joint_experiment import MASKS_FROM, joint_experiment
+from quorate.orchestrator.discovery.new_experiment import run_name
 from quorate.orchestrator.formatting import counted, listed, plain, print_lines, stdout
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import HUB_NAME, Experiment

@@ -8,7 +8,7 @@ from quorate.orchestrator.cli.init import _column, _rename
 from quorate.orchestrator.cli.options import FILE, together
 
 if TYPE_CHECKING:
-    from quorate.orchestrator.api.discovery.reading import Choices
+    from quorate.orchestrator.discovery.reading import Choices
 
 READING = together(
     click.option("--layout", multiple=True, metavar="PATTERN", help="What the paths mean: '{class}/{group}/*'."),
@@ -22,7 +22,7 @@ READING = together(
 
 def take_choices(options: dict[str, Any]) -> "Choices":
     """Remove these options from those of a command, and return what they say. Raises ConfigError."""
-    from quorate.orchestrator.api.discovery.reading import Choices  # noqa: PLC0415
+    from quorate.orchestrator.discovery.reading import Choices  # noqa: PLC0415
 
     layout, exclude, columns, root, encoding = map(options.pop, ("layout", "exclude", "columns", "root", "encoding"))
     classes = dict(map(_rename, options.pop("renames")))

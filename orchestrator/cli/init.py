@@ -17,9 +17,9 @@ from quorate.orchestrator.formatting import counted, plain, print_error
 from quorate.schemas.errors import ConfigError, DataError
 
 if TYPE_CHECKING:
-    from quorate.orchestrator.api.discovery._options import Option, Question
-    from quorate.orchestrator.api.discovery.reading import Choices
-    from quorate.orchestrator.api.new_experiment import Proposal
+    from quorate.orchestrator.discovery.new_experiment import Proposal
+    from quorate.orchestrator.discovery.options import Option, Question
+    from quorate.orchestrator.discovery.reading import Choices
 
 _MOST_ERRORS = 10
 
@@ -60,8 +60,8 @@ def init(  # noqa: PLR0917
     print_starting(None)
     if images is None:
         return _for_sites(to or Path("joint.yaml"), backbone, force=force)
-    from quorate.orchestrator.api.discovery.reading import Choices  # noqa: PLC0415
-    from quorate.orchestrator.api.new_experiment import run_name  # noqa: PLC0415
+    from quorate.orchestrator.discovery.new_experiment import run_name  # noqa: PLC0415
+    from quorate.orchestrator.discovery.reading import Choices  # noqa: PLC0415
 
     choices = Choices.checked(
         layout, exclude, dict(map(_column, columns)), root, encoding, classes=dict(map(_rename, renames))
@@ -96,8 +96,8 @@ def _last_of(error: DataError) -> DataError:
 
 def _propose(images: Path, target: Path, name: str | None, choices: "Choices") -> "Proposal":
     """The proposal for an experiment of this name, or else for a site. In a terminal, questions are asked."""
-    from quorate.orchestrator.api.discovery._options import Question  # noqa: PLC0415
-    from quorate.orchestrator.api.new_experiment import propose, propose_site  # noqa: PLC0415
+    from quorate.orchestrator.discovery.new_experiment import propose, propose_site  # noqa: PLC0415
+    from quorate.orchestrator.discovery.options import Question  # noqa: PLC0415
 
     path, cache = _relative(images, target.absolute().parent), settings.read().cache
     try:

@@ -119,7 +119,7 @@ def _check_data(invitation: Invitation, images: Path | None) -> None:
 
 
 def _write_site_file(images: Path) -> None:
-    from quorate.orchestrator.api.new_experiment import propose_site  # noqa: PLC0415
+    from quorate.orchestrator.discovery.new_experiment import propose_site  # noqa: PLC0415
 
     try:
         proposal = propose_site(images, str(images), settings.read().cache)

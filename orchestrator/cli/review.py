@@ -14,7 +14,7 @@ from quorate.orchestrator.formatting import counted, path_text, plain, print_err
 from quorate.schemas.errors import ConfigError
 
 if TYPE_CHECKING:
-    from quorate.orchestrator.api._scoring.labelled import Labelled
+    from quorate.orchestrator.discovery.labelled import Labelled
     from quorate.schemas._suspect import Suspect
 
 
@@ -32,8 +32,8 @@ def review(images: Path, to: Path | None, force: bool, pictures: int, backbone: 
     """
     print_starting(None)
     from quorate.orchestrator.api._review import corrections, suspects  # noqa: PLC0415
-    from quorate.orchestrator.api._scoring.labelled import read_labelled  # noqa: PLC0415
-    from quorate.orchestrator.api.new_experiment import run_name  # noqa: PLC0415
+    from quorate.orchestrator.discovery.labelled import read_labelled  # noqa: PLC0415
+    from quorate.orchestrator.discovery.new_experiment import run_name  # noqa: PLC0415
     from quorate.orchestrator.monitoring._encoding_status import showing_encoding  # noqa: PLC0415
     from quorate.orchestrator.reports.html import _review_page  # noqa: PLC0415
 

@@ -15,8 +15,8 @@ from sklearn.model_selection import LeaveOneGroupOut, cross_val_predict
 
 import quorate
 from quorate.orchestrator.api._review import left_out_scores as ridge
-from quorate.orchestrator.api._scoring.labelled import read_labelled
-from quorate.orchestrator.api.discovery.reading import Choices
+from quorate.orchestrator.discovery.labelled import read_labelled
+from quorate.orchestrator.discovery.reading import Choices
 from quorate.schemas.errors import ConfigError, DataError
 from tests.support.api_experiments import TOY, asked
 from tests.support.site_federation import command, site_in

@@ -36,9 +36,13 @@ FOLDERS: dict[str, tuple[str, ...]] = {
     "monitoring": ("formatting", "status_line"),
     "reports": ("formatting", "storage"),
     "audit": ("storage",),
+    "discovery": ("experiment", "formatting"),
     "export": ("formatting", "privacy", "reports", "storage"),
     "run": ("experiment", "engine", "monitoring", "reports", "storage"),
-    "api": ("experiment", "export", "formatting", "monitoring", "privacy", "reports", "run", "status_line", "storage"),
+    "api": (
+        *("discovery", "experiment", "export", "formatting", "monitoring", "privacy", "reports", "run", "status_line"),
+        "storage",
+    ),
     "_serving": ("formatting",),
     "service": ("api", "experiment", "formatting", "monitoring", "run", "storage"),
 }

@@ -13,9 +13,9 @@ from PIL import Image
 from pydicom import uid
 
 import quorate
-from quorate.orchestrator.api.discovery._doubts import _is_misspelt
-from quorate.orchestrator.api.discovery._options import Question
 from quorate.orchestrator.cli.init import init
+from quorate.orchestrator.discovery.doubts import _is_misspelt
+from quorate.orchestrator.discovery.options import Question
 from quorate.schemas.errors import DataError
 from tests.support.layouts import Found, found, photos, table, texts
 from tests.support.scans import scans

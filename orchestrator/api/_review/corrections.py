@@ -7,7 +7,7 @@ import re
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
-from quorate.orchestrator.api._scoring.labelled import Labelled
+from quorate.orchestrator.discovery.labelled import Labelled
 from quorate.schemas._suspect import Suspect
 from quorate.schemas.errors import DataError
 from quorate.workers.data.images import NO_DOMAIN

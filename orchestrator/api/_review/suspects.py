@@ -9,9 +9,9 @@ import torch
 
 from quorate.infra.formats.yaml_files import Document
 from quorate.orchestrator.api._review.left_out_scores import left_out_scores
-from quorate.orchestrator.api._scoring.labelled import Labelled
-from quorate.orchestrator.api.image_shapes import choose_fit
-from quorate.orchestrator.api.new_experiment import PHOTOS, _backbone
+from quorate.orchestrator.discovery.image_shapes import choose_fit
+from quorate.orchestrator.discovery.labelled import Labelled
+from quorate.orchestrator.discovery.new_experiment import PHOTOS, _backbone
 from quorate.orchestrator.formatting import listed
 from quorate.schemas._suspect import Suspect
 from quorate.schemas.errors import ConfigError, DataError

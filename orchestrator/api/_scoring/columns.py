@@ -9,7 +9,7 @@ from pathlib import Path
 
 import numpy as np
 
-from quorate.orchestrator.api._scoring.labelled import Labelled
+from quorate.orchestrator.discovery.labelled import Labelled
 from quorate.orchestrator.formatting import listed
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.names import normalise_name, reading

@@ -11,10 +11,10 @@ from quorate.infra import settings
 from quorate.orchestrator.api._scoring import intervals
 from quorate.orchestrator.api._scoring.columns import split_by
 from quorate.orchestrator.api._scoring.intervals import Mask
-from quorate.orchestrator.api._scoring.labelled import Labelled, model_names, read_labelled
 from quorate.orchestrator.api._scoring.scores import Answers, calibration, confusion, mistakes, scores
 from quorate.orchestrator.api._scoring.seen import record_of
-from quorate.orchestrator.api.discovery.reading import Choices
+from quorate.orchestrator.discovery.labelled import Labelled, model_names, read_labelled
+from quorate.orchestrator.discovery.reading import Choices
 from quorate.orchestrator.export._open_model import Opened
 from quorate.orchestrator.formatting import listed, path_text
 from quorate.orchestrator.reports.html.file import _write

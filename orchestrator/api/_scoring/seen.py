@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from quorate.orchestrator.api._scoring.labelled import Labelled
+from quorate.orchestrator.discovery.labelled import Labelled
 from quorate.orchestrator.experiment.starting_model import _split_of
 from quorate.orchestrator.export._open_model import Opened
 from quorate.orchestrator.storage.run_folder import ADAPTER

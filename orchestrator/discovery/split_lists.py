@@ -5,8 +5,8 @@ from collections import defaultdict
 from pathlib import Path
 
 from quorate.infra.files import open_regular
-from quorate.orchestrator.api.discovery.reading import Reading
-from quorate.orchestrator.api.discovery.table_rows import parts_in
+from quorate.orchestrator.discovery.reading import Reading
+from quorate.orchestrator.discovery.table_rows import parts_in
 from quorate.schemas.errors import DataError
 from quorate.workers.data.file_tree import FileTree
 from quorate.workers.data.images import NO_DOMAIN, ListedImage

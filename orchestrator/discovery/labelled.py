@@ -9,13 +9,13 @@ from pathlib import Path
 import numpy as np
 
 from quorate.infra.formats.yaml_files import read_mapping
-from quorate.orchestrator.api.discovery._decision import decide
-from quorate.orchestrator.api.discovery._doubts import _hold_same_files, _signature
-from quorate.orchestrator.api.discovery._groups import GroupSearch
-from quorate.orchestrator.api.discovery._trial import Trial, read_with_groups
-from quorate.orchestrator.api.discovery.masks import find_masks, masks_among
-from quorate.orchestrator.api.discovery.reading import Choices
-from quorate.orchestrator.api.discovery.search import _UNLABELLED, search
+from quorate.orchestrator.discovery.decision import decide
+from quorate.orchestrator.discovery.doubts import _hold_same_files, _signature
+from quorate.orchestrator.discovery.groups import GroupSearch
+from quorate.orchestrator.discovery.masks import find_masks, masks_among
+from quorate.orchestrator.discovery.reading import Choices
+from quorate.orchestrator.discovery.search import _UNLABELLED, search
+from quorate.orchestrator.discovery.trial import Trial, read_with_groups
 from quorate.orchestrator.experiment.loader import read_experiment
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.experiment import Data, Experiment, SiteData

@@ -6,18 +6,18 @@ from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
-from quorate.orchestrator.api.discovery.folders import (
+from quorate.orchestrator.discovery.folders import (
     folder_readings,
     reading_of,
     readings_of_all_depths,
     without_usual_layout,
 )
-from quorate.orchestrator.api.discovery.given_table import images_folder, table_reading
-from quorate.orchestrator.api.discovery.huggingface import huggingface_reading, is_huggingface
-from quorate.orchestrator.api.discovery.masks import find_masks, masks_among
-from quorate.orchestrator.api.discovery.reading import Choices, Reading
-from quorate.orchestrator.api.discovery.split_lists import with_lists
-from quorate.orchestrator.api.discovery.tables import TableSearch, _tables_among
+from quorate.orchestrator.discovery.given_table import images_folder, table_reading
+from quorate.orchestrator.discovery.huggingface import huggingface_reading, is_huggingface
+from quorate.orchestrator.discovery.masks import find_masks, masks_among
+from quorate.orchestrator.discovery.reading import Choices, Reading
+from quorate.orchestrator.discovery.split_lists import with_lists
+from quorate.orchestrator.discovery.tables import TableSearch, _tables_among
 from quorate.schemas.errors import DataError
 from quorate.schemas.names import separator_variants
 from quorate.workers.data.file_tree import FileTree, folder_entries, left_out, list_files

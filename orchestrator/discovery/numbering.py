@@ -8,7 +8,7 @@ from random import Random
 
 import numpy as np
 
-from quorate.orchestrator.api.discovery._pictures import look_of
+from quorate.orchestrator.discovery.pictures import look_of
 
 FEWEST = 5
 """Fewer numbers are more likely grades."""

@@ -9,11 +9,9 @@ from math import ceil
 from pathlib import Path
 from typing import Any
 
-from quorate.orchestrator.api.data_warnings import share_no_class
-from quorate.orchestrator.api.discovery._decision import Offer, decide
-from quorate.orchestrator.api.discovery._options import Option, Question
-from quorate.orchestrator.api.discovery._trial import SIMULATED_OWNERS
-from quorate.orchestrator.api.discovery.icons import (
+from quorate.orchestrator.discovery.data_warnings import share_no_class
+from quorate.orchestrator.discovery.decision import Offer, decide
+from quorate.orchestrator.discovery.icons import (
     COLOURS,
     DARK,
     FLAT,
@@ -23,9 +21,11 @@ from quorate.orchestrator.api.discovery.icons import (
     THUMBNAIL,
     has_icons,
 )
-from quorate.orchestrator.api.discovery.reading import Choices
-from quorate.orchestrator.api.discovery.summary import MOST_NAMES, _summary_of, listed
-from quorate.orchestrator.api.image_shapes import choose_fit
+from quorate.orchestrator.discovery.image_shapes import choose_fit
+from quorate.orchestrator.discovery.options import Option, Question
+from quorate.orchestrator.discovery.reading import Choices
+from quorate.orchestrator.discovery.summary import MOST_NAMES, _summary_of, listed
+from quorate.orchestrator.discovery.trial import SIMULATED_OWNERS
 from quorate.orchestrator.formatting import counted
 from quorate.schemas.base import Choice
 from quorate.schemas.experiment import Data, Model

@@ -4,9 +4,9 @@ from dataclasses import dataclass, replace
 from functools import cached_property
 from pathlib import Path
 
-from quorate.orchestrator.api.discovery._doubts import Doubt, doubts_of, dropped
-from quorate.orchestrator.api.discovery._groups import GroupSearch, rules_of, setting
-from quorate.orchestrator.api.discovery.reading import Choices, Reading
+from quorate.orchestrator.discovery.doubts import Doubt, doubts_of, dropped
+from quorate.orchestrator.discovery.groups import GroupSearch, rules_of, setting
+from quorate.orchestrator.discovery.reading import Choices, Reading
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import DataError
 from quorate.schemas.experiment import Data

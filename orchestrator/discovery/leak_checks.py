@@ -6,7 +6,7 @@ from pathlib import Path
 
 import numpy as np
 
-from quorate.orchestrator.api.discovery._groups import GroupSearch, setting
+from quorate.orchestrator.discovery.groups import GroupSearch, setting
 from quorate.orchestrator.formatting import counted, path_text
 from quorate.workers.data.images import Images
 from quorate.workers.data.owners import Owner, Owners

@@ -4,8 +4,8 @@ import re
 from importlib.util import find_spec
 from pathlib import Path
 
-from quorate.orchestrator.api.discovery.columns import CAPTION_NAMES, ROLE_NAMES, label_rank
-from quorate.orchestrator.api.discovery.reading import Choices, Reading
+from quorate.orchestrator.discovery.columns import CAPTION_NAMES, ROLE_NAMES, label_rank
+from quorate.orchestrator.discovery.reading import Choices, Reading
 from quorate.schemas.errors import DataError
 from quorate.workers.data.file_tree import FileTree
 from quorate.workers.data.table_columns import is_group_name, plain

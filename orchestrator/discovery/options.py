@@ -6,7 +6,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Self
 
-from quorate.orchestrator.api.discovery.reading import Choices
+from quorate.orchestrator.discovery.reading import Choices
 from quorate.schemas.errors import DataError
 
 

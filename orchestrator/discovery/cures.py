@@ -5,12 +5,12 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
-from quorate.orchestrator.api.discovery._doubts import Doubt
-from quorate.orchestrator.api.discovery._groups import FEWEST
-from quorate.orchestrator.api.discovery._options import Option
-from quorate.orchestrator.api.discovery._trial import Trial
-from quorate.orchestrator.api.discovery.columns import label_rank
-from quorate.orchestrator.api.discovery.reading import Reading
+from quorate.orchestrator.discovery.columns import label_rank
+from quorate.orchestrator.discovery.doubts import Doubt
+from quorate.orchestrator.discovery.groups import FEWEST
+from quorate.orchestrator.discovery.options import Option
+from quorate.orchestrator.discovery.reading import Reading
+from quorate.orchestrator.discovery.trial import Trial
 from quorate.workers.data.path_patterns import literal
 
 OWNER = re.compile(r"\{(owner|domain)\}")

@@ -5,10 +5,10 @@ import shlex
 from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 
-from quorate.orchestrator.api.data_warnings import data_warnings
-from quorate.orchestrator.api.discovery._decision import FEW_NAMES, Decision
-from quorate.orchestrator.api.discovery.reading import Reading
-from quorate.orchestrator.api.leak_checks import _groups
+from quorate.orchestrator.discovery.data_warnings import data_warnings
+from quorate.orchestrator.discovery.decision import FEW_NAMES, Decision
+from quorate.orchestrator.discovery.leak_checks import _groups
+from quorate.orchestrator.discovery.reading import Reading
 from quorate.orchestrator.formatting import MOST_NAMES, counted, listed, plain
 from quorate.workers.class_texts import name_warnings
 from quorate.workers.data.images import Images, why_unreadable

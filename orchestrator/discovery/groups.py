@@ -15,9 +15,9 @@ from pathlib import Path
 
 import numpy as np
 
-from quorate.orchestrator.api.discovery._group_candidates import Candidate, path_candidates, table_candidates
-from quorate.orchestrator.api.discovery._pictures import look_of
-from quorate.orchestrator.api.discovery.icons import has_icons
+from quorate.orchestrator.discovery.group_candidates import Candidate, path_candidates, table_candidates
+from quorate.orchestrator.discovery.icons import has_icons
+from quorate.orchestrator.discovery.pictures import look_of
 from quorate.workers.data._group_rules import joined
 from quorate.workers.data._opened_once import remembering_files
 from quorate.workers.data.images import Images

@@ -8,8 +8,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from posixpath import dirname
 
-from quorate.orchestrator.api.discovery._options import Option, Question
-from quorate.orchestrator.api.discovery.columns import Columns
+from quorate.orchestrator.discovery.columns import Columns
+from quorate.orchestrator.discovery.options import Option, Question
 from quorate.schemas.errors import DataError
 from quorate.workers.data.image_index import ImageIndex
 from quorate.workers.data.images import Part

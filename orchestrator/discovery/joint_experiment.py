@@ -7,7 +7,7 @@ from pathlib import Path
 import yaml
 
 from quorate.infra.formats.yaml_files import Document
-from quorate.orchestrator.api import new_experiment
+from quorate.orchestrator.discovery import new_experiment
 from quorate.orchestrator.experiment.loader import parse_experiment
 from quorate.schemas.experiment import Experiment
 from quorate.workers.models._recommended import SIGLIP, pinned

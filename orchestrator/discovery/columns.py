@@ -10,8 +10,8 @@ from difflib import get_close_matches
 from functools import cached_property
 from typing import Any
 
-from quorate.orchestrator.api.discovery._options import Option, Question
-from quorate.orchestrator.api.discovery.sheets import Sheet
+from quorate.orchestrator.discovery.options import Option, Question
+from quorate.orchestrator.discovery.sheets import Sheet
 from quorate.schemas.errors import DataError
 from quorate.schemas.names import reading
 from quorate.workers.data.image_tables import _NO_LABEL

@@ -11,8 +11,8 @@ from itertools import combinations
 from pathlib import Path
 from typing import Literal
 
-from quorate.orchestrator.api.discovery._numbering import is_numbering
-from quorate.orchestrator.api.discovery._pictures import look_of
+from quorate.orchestrator.discovery.numbering import is_numbering
+from quorate.orchestrator.discovery.pictures import look_of
 from quorate.orchestrator.formatting import counted, listed
 from quorate.workers.data._dicom_files import tags_of
 from quorate.workers.data._opened_once import remembered, remembering_files

@@ -5,10 +5,10 @@ import os
 from collections.abc import Iterator
 from pathlib import Path
 
-from quorate.orchestrator.api.discovery._doubts import doubts_of
-from quorate.orchestrator.api.discovery.columns import divide_alike
-from quorate.orchestrator.api.discovery.masks import find_masks, masks_among
-from quorate.orchestrator.api.discovery.search import _UNLABELLED
+from quorate.orchestrator.discovery.columns import divide_alike
+from quorate.orchestrator.discovery.doubts import doubts_of
+from quorate.orchestrator.discovery.masks import find_masks, masks_among
+from quorate.orchestrator.discovery.search import _UNLABELLED
 from quorate.orchestrator.formatting import counted, listed, path_text
 from quorate.workers.class_texts import join_quoted
 from quorate.workers.data.image_tables import MAYBE_MISSING

@@ -5,8 +5,8 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from quorate.infra.formats.tables import WITH_SPACES, open_table
-from quorate.orchestrator.api.discovery.reading import Choices, Reading
-from quorate.orchestrator.api.discovery.tables import TableSearch
+from quorate.orchestrator.discovery.reading import Choices, Reading
+from quorate.orchestrator.discovery.tables import TableSearch
 from quorate.schemas.errors import DataError
 from quorate.workers.data.file_tree import FileTree
 from quorate.workers.data.layouts import matching_files

@@ -7,10 +7,10 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from pathlib import Path, PurePosixPath
 
-from quorate.orchestrator.api.discovery.columns import divide_alike
-from quorate.orchestrator.api.discovery.levels import STORAGE, Level, layout_of, levels_of, role
-from quorate.orchestrator.api.discovery.reading import Reading
-from quorate.orchestrator.api.discovery.table_rows import parts_in
+from quorate.orchestrator.discovery.columns import divide_alike
+from quorate.orchestrator.discovery.levels import STORAGE, Level, layout_of, levels_of, role
+from quorate.orchestrator.discovery.reading import Reading
+from quorate.orchestrator.discovery.table_rows import parts_in
 from quorate.schemas.errors import DataError
 from quorate.workers.data.file_tree import FileTree
 from quorate.workers.data.image_folders import list_class_folders

@@ -11,13 +11,13 @@ from dataclasses import dataclass, replace
 from itertools import chain
 from pathlib import Path
 
-from quorate.orchestrator.api.discovery._cures import Lead, cures, insisting
-from quorate.orchestrator.api.discovery._options import Option, Question
-from quorate.orchestrator.api.discovery._trial import Trial, try_reading
-from quorate.orchestrator.api.discovery.columns import label_rank
-from quorate.orchestrator.api.discovery.reading import Choices, Reading
-from quorate.orchestrator.api.discovery.search import MOST_OTHERS, search
-from quorate.orchestrator.api.discovery.tables import _tables_among
+from quorate.orchestrator.discovery.columns import label_rank
+from quorate.orchestrator.discovery.cures import Lead, cures, insisting
+from quorate.orchestrator.discovery.options import Option, Question
+from quorate.orchestrator.discovery.reading import Choices, Reading
+from quorate.orchestrator.discovery.search import MOST_OTHERS, search
+from quorate.orchestrator.discovery.tables import _tables_among
+from quorate.orchestrator.discovery.trial import Trial, try_reading
 from quorate.orchestrator.formatting import counted, listed
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.workers.data._opened_once import remembering_files

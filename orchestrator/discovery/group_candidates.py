@@ -10,8 +10,8 @@ from itertools import islice, permutations
 from pathlib import Path
 
 from quorate.infra.formats.tables import open_table
-from quorate.orchestrator.api.discovery.columns import label_rank
-from quorate.orchestrator.api.discovery.sheets import Sheet
+from quorate.orchestrator.discovery.columns import label_rank
+from quorate.orchestrator.discovery.sheets import Sheet
 from quorate.schemas.errors import DataError
 from quorate.workers.data._group_rules import NamePattern, RowIndex, TableRule, cell_of, stem, words
 from quorate.workers.data.path_patterns import literal

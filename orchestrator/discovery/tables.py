@@ -6,11 +6,11 @@ from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from quorate.orchestrator.api.discovery.columns import MOST_OPTIONS, Columns, divide_alike, label_rank
-from quorate.orchestrator.api.discovery.levels import Level, layout_of, levels_of, role
-from quorate.orchestrator.api.discovery.reading import Choices, Reading
-from quorate.orchestrator.api.discovery.sheets import read_sheet
-from quorate.orchestrator.api.discovery.table_rows import Row, parts_in, rows_of
+from quorate.orchestrator.discovery.columns import MOST_OPTIONS, Columns, divide_alike, label_rank
+from quorate.orchestrator.discovery.levels import Level, layout_of, levels_of, role
+from quorate.orchestrator.discovery.reading import Choices, Reading
+from quorate.orchestrator.discovery.sheets import read_sheet
+from quorate.orchestrator.discovery.table_rows import Row, parts_in, rows_of
 from quorate.schemas.errors import DataError
 from quorate.workers.data.file_tree import FileTree
 from quorate.workers.data.image_index import ImageIndex
