@@ -26,13 +26,13 @@ import torch
 from PIL import Image
 
 from benchmarks.machine import here
-from quorate.orchestrator._serving.app import make_app
-from quorate.orchestrator._serving.predictor import Predictor
-from quorate.orchestrator._serving.server import bound_socket, make_server
-from quorate.orchestrator._serving.uploads import Limits
 from quorate.orchestrator.cli.app import quorate
-from quorate.orchestrator.export._open_model import open_model
-from quorate.orchestrator.export.result_lookup import Wanted
+from quorate.orchestrator.use.open_model import open_model
+from quorate.orchestrator.use.result_lookup import Wanted
+from quorate.orchestrator.use.serving.app import make_app
+from quorate.orchestrator.use.serving.predictor import Predictor
+from quorate.orchestrator.use.serving.server import bound_socket, make_server
+from quorate.orchestrator.use.serving.uploads import Limits
 from quorate.workers.inference._from_bytes import pixels_of
 from quorate.workers.inference.classifier import Classifier
 from quorate.workers.pixels.decoding import decode, find_images

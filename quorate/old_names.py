@@ -59,7 +59,7 @@ RENAMED = {
     "orchestrator.orders": {"training": "training_tasks", "evaluation": "evaluation_tasks"},
     "orchestrator.page": {"NOTES": "NOTE_LENGTH"},
     "orchestrator.patience": {"PASSING": "TRANSIENT", "QUIET_S": "RECOVERED_S", "awaited": "with_retries"},
-    "orchestrator.personal": {"own": "orchestrator.export.client_model.personal_adapters"},
+    "orchestrator.personal": {"own": "orchestrator.use.client_model.personal_adapters"},
     "orchestrator.predict": {"WIDEST": "WIDEST_PATH"},
     "orchestrator.preflight": {"owners": "usable_owners", "read": "read_owners", "fingerprint": "backbone_fingerprint"},
     "orchestrator.report": {"flat": "flatten_groups"},

@@ -10,9 +10,9 @@ import torch
 
 from benchmarks import markdown
 from quorate.infra import logs, settings
-from quorate.orchestrator.api._review import suspects
 from quorate.orchestrator.discovery.labelled import Labelled, read_labelled
 from quorate.orchestrator.discovery.reading import Choices
+from quorate.orchestrator.use.review import suspects
 
 CHANGED, LOOKED_AT = 0.05, 0.1
 HEAD = ("set", "images", "classes", "found, %", "worst seed, %", "doubted without changes, %")

@@ -18,18 +18,18 @@ from quorate.orchestrator.api.hints import python_hints
 from quorate.orchestrator.api.result import Result
 from quorate.orchestrator.api.starting_message import print_starting
 from quorate.orchestrator.experiment.shipped import shipped
-from quorate.orchestrator.export.result_lookup import Wanted, find_result
 from quorate.orchestrator.formatting import print_error
 from quorate.orchestrator.reports import comparison
 from quorate.orchestrator.storage import run_folder
 from quorate.orchestrator.storage.journal import read_journal
+from quorate.orchestrator.use.result_lookup import Wanted, find_result
 from quorate.schemas.errors import AggregationError, Cancelled, ConfigError, QuorumError, RunFailed
 from quorate.schemas.experiment import Experiment, Model
 from quorate.schemas.input_parsing import parse_input
 
 if TYPE_CHECKING:
-    from quorate.orchestrator.api._scoring.evaluation import Candidate
     from quorate.orchestrator.api.progress import Progress
+    from quorate.orchestrator.use.scoring.evaluation import Candidate
     from quorate.schemas._scored import Evaluation
 
 Source = str | Path | Mapping[str, Any] | Experiment
@@ -187,8 +187,8 @@ def evaluate(
     layout, exclude, columns, root, encoding, rename: as in `init`. Raises ConfigError, DataError.
     """
     logs.set_up_library()
-    from quorate.orchestrator.api._scoring import evaluation  # noqa: PLC0415
     from quorate.orchestrator.discovery.reading import Choices  # noqa: PLC0415
+    from quorate.orchestrator.use.scoring import evaluation  # noqa: PLC0415
     from quorate.workers.standard_settings import standard_settings  # noqa: PLC0415
 
     choices = Choices.checked(layout, exclude, columns or {}, root, encoding, classes=rename)
@@ -202,8 +202,8 @@ def evaluate(
 
 
 def _candidate(model: str | Path | Result, stack: ExitStack) -> "Candidate":
-    from quorate.orchestrator.api._scoring.evaluation import Candidate  # noqa: PLC0415
-    from quorate.orchestrator.export._open_model import open_model  # noqa: PLC0415
+    from quorate.orchestrator.use.open_model import open_model  # noqa: PLC0415
+    from quorate.orchestrator.use.scoring.evaluation import Candidate  # noqa: PLC0415
 
     if isinstance(model, Result):
         return Candidate(model._opened, model._group)

@@ -30,8 +30,8 @@ if TYPE_CHECKING:
 
     from quorate.orchestrator.api.image_inputs import Images
     from quorate.orchestrator.api.model import Model
-    from quorate.orchestrator.export._open_model import Opened
     from quorate.orchestrator.reports.html.pictures import Picture
+    from quorate.orchestrator.use.open_model import Opened
     from quorate.workers.inference._answer import Answer
     from quorate.workers.inference.classifier import Classifier
 
@@ -343,7 +343,7 @@ class Result:
     @cached_property
     @python_hints()
     def _opened(self) -> "Opened":
-        from quorate.orchestrator.export._open_model import model_at  # noqa: PLC0415
+        from quorate.orchestrator.use.open_model import model_at  # noqa: PLC0415
         from quorate.workers.standard_settings import standard_settings  # noqa: PLC0415
 
         with standard_settings():

@@ -10,7 +10,6 @@ from rich.console import Console
 
 from quorate.orchestrator import formatting
 from quorate.orchestrator.api import launcher
-from quorate.orchestrator.api._scoring.at_sites import experiment_for, scores_of
 from quorate.orchestrator.api.findings import Findings
 from quorate.orchestrator.api.result import Result
 from quorate.orchestrator.cli.site_checks import check_sites
@@ -21,6 +20,7 @@ from quorate.orchestrator.service.follower import Follower
 from quorate.orchestrator.service.spool import Spool
 from quorate.orchestrator.storage import run_folder
 from quorate.orchestrator.storage.journal import read_journal
+from quorate.orchestrator.use.scoring.at_sites import experiment_for, scores_of
 from quorate.schemas.errors import ConfigError, RunFailed
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.messages import VISITORS

@@ -88,8 +88,8 @@ def _check_options(
 
 
 def _evaluated(model: Path, images: Path, options: dict[str, Any], page: Path | None, *, quiet: bool) -> "Evaluation":
-    from quorate.orchestrator.api._scoring import evaluation  # noqa: PLC0415
     from quorate.orchestrator.monitoring._encoding_status import showing_encoding  # noqa: PLC0415
+    from quorate.orchestrator.use.scoring import evaluation  # noqa: PLC0415
 
     choices, by = take_choices(options), options.pop("by")
     other, group, client = map(options.pop, ("against", "against_group", "against_client"))

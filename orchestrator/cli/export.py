@@ -9,7 +9,7 @@ from quorate.infra import logs
 from quorate.orchestrator.api.starting_message import print_starting
 from quorate.orchestrator.cli.options import FILE
 from quorate.orchestrator.cli.result_options import MODEL, result_folder
-from quorate.orchestrator.export.result_lookup import Wanted
+from quorate.orchestrator.use.result_lookup import Wanted
 
 
 @click.command()

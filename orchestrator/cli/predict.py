@@ -72,7 +72,7 @@ def predict(
     group_of = _grouping(files, per, table, path_column) if per else None
     with _opened_model(adapter, **choice) as opened:
         model = opened.classifier.among(texts)
-    from quorate.workers.inference._ranking import has_labels  # noqa: PLC0415
+    from quorate.orchestrator.use.predicting.ranking import has_labels  # noqa: PLC0415
 
     rows: Iterable[Row] = _group_rows(model, files, group_of, top) if group_of else _image_rows(model, files, top)
     if as_json:
@@ -134,16 +134,16 @@ def _width(names: Iterable[str]) -> int:
 
 def _grouping(files: _Files, per: str, table: Path | None, path_column: str) -> _GroupOf:
     """What --per means. Raises DataError if it gives no image a group."""
-    from quorate.workers.inference import _group_names  # noqa: PLC0415
+    from quorate.orchestrator.use.predicting import group_names  # noqa: PLC0415
 
     if table:
-        group_of = _group_names.by_column(table, per, path_column, files.walk())
+        group_of = group_names.by_column(table, per, path_column, files.walk())
         hint = f"no row of {table} names one of the images in its column {path_column!r}: see --path-column"
     elif "{group}" in per:
-        group_of = _group_names.by_pattern(per, files.given)
+        group_of = group_names.by_pattern(per, files.given)
         hint = "the pattern must match the path below the given folder, or the name of the file"
     elif per in ("patient", "folder"):
-        group_of = _group_names.by_patient(files.walk()) if per == "patient" else _group_names.by_folder
+        group_of = group_names.by_patient(files.walk()) if per == "patient" else group_names.by_folder
         hint = "only DICOM files have a patient id; use --per folder, a pattern or --table"
     else:
         raise click.UsageError("--per takes patient, folder, a pattern with {group}, or a column of --table")
@@ -162,7 +162,7 @@ def _share_one_group(images: Iterable[Path], group_of: _GroupOf) -> bool:
 
 
 def _image_rows(model: "Classifier", files: _Files, top: int) -> Iterator[Row]:
-    from quorate.workers.inference._ranking import ranked  # noqa: PLC0415
+    from quorate.orchestrator.use.predicting.ranking import ranked  # noqa: PLC0415
 
     for path, answer in files.answers(model):
         yield Row(path_text(path), answer if isinstance(answer, str) else ranked(model, answer, top))
@@ -170,7 +170,7 @@ def _image_rows(model: "Classifier", files: _Files, top: int) -> Iterator[Row]:
 
 def _group_rows(model: "Classifier", files: _Files, group_of: _GroupOf, top: int) -> Iterator[Row]:
     """The unreadable images, and then the groups. An image without a group is one of its own, named by its path."""
-    from quorate.workers.inference._group_answer import GroupAnswer  # noqa: PLC0415
+    from quorate.orchestrator.use.predicting.group_answer import GroupAnswer  # noqa: PLC0415
 
     groups: dict[tuple[str, str], GroupAnswer] = {}
     for path, answer in files.answers(model):

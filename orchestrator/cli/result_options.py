@@ -9,11 +9,11 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from quorate.orchestrator.cli.options import BEST, CLIENT, GROUP, PLUGIN, SITE, WEIGHTS, together
-from quorate.orchestrator.export.result_lookup import Found, Wanted, find_result
 from quorate.orchestrator.formatting import print_error
+from quorate.orchestrator.use.result_lookup import Found, Wanted, find_result
 
 if TYPE_CHECKING:
-    from quorate.orchestrator.export._open_model import Opened
+    from quorate.orchestrator.use.open_model import Opened
 
 VERSION = click.option(
     "--version", type=click.IntRange(0), metavar="N", help="Use this stored version, also while the run goes on."
@@ -41,7 +41,7 @@ def _opened_model(
     model: str | Path, *, group: str | None, weights: Path | None, plugins: tuple[str, ...], **choice: Any
 ) -> Iterator["Opened"]:
     """The model that the options of MODEL choose. Prints its notes on stderr."""
-    from quorate.orchestrator.export._open_model import open_model  # noqa: PLC0415
+    from quorate.orchestrator.use.open_model import open_model  # noqa: PLC0415
     from quorate.workers.device import use_exact_arithmetic  # noqa: PLC0415
 
     use_exact_arithmetic()

@@ -31,11 +31,11 @@ def review(images: Path, to: Path | None, force: bool, pictures: int, backbone: 
     IMAGES is a folder or a table that `quorate init` reads, an experiment, or a site.yaml.
     """
     print_starting(None)
-    from quorate.orchestrator.api._review import corrections, suspects  # noqa: PLC0415
     from quorate.orchestrator.discovery.labelled import read_labelled  # noqa: PLC0415
     from quorate.orchestrator.discovery.new_experiment import run_name  # noqa: PLC0415
     from quorate.orchestrator.monitoring._encoding_status import showing_encoding  # noqa: PLC0415
     from quorate.orchestrator.reports.html import _review_page  # noqa: PLC0415
+    from quorate.orchestrator.use.review import corrections, suspects  # noqa: PLC0415
 
     logs.setup("error")
     name, cache = run_name(images), settings.read().cache

@@ -7,13 +7,13 @@ from typing import Any
 import click
 
 from quorate.infra import logs, settings
-from quorate.orchestrator._serving.access import check_exposure, is_loopback
-from quorate.orchestrator._serving.server import bound_socket, make_server, url_of
-from quorate.orchestrator._serving.uploads import Limits
 from quorate.orchestrator.api.starting_message import print_starting
 from quorate.orchestrator.cli.options import FILE
 from quorate.orchestrator.cli.result_options import MODEL, _opened_model
 from quorate.orchestrator.formatting import counted, print_error
+from quorate.orchestrator.use.serving.access import check_exposure, is_loopback
+from quorate.orchestrator.use.serving.server import bound_socket, make_server, url_of
+from quorate.orchestrator.use.serving.uploads import Limits
 
 
 @click.command(context_settings={"show_default": True})
@@ -40,8 +40,8 @@ def serve(
     check_exposure(host, token)
     with bound_socket(host, port) as bound:
         print_starting(None)
-        from quorate.orchestrator._serving.app import make_app  # noqa: PLC0415
-        from quorate.orchestrator._serving.predictor import Predictor  # noqa: PLC0415
+        from quorate.orchestrator.use.serving.app import make_app  # noqa: PLC0415
+        from quorate.orchestrator.use.serving.predictor import Predictor  # noqa: PLC0415
 
         logs.setup("error")
         with _opened_model(model, **choice) as opened:

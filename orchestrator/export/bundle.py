@@ -10,14 +10,15 @@ from pydantic import ValidationError
 
 from quorate.infra import settings
 from quorate.infra.runtime import connect_blobs
-from quorate.orchestrator.export import _backbone_copy, _self_check, decoding_copy, model_card
-from quorate.orchestrator.export._open_model import Opened, model_at
-from quorate.orchestrator.export.client_model import has_personal_models, personal_adapters
+from quorate.orchestrator.export import _self_check, decoding_copy, model_card
 from quorate.orchestrator.storage import _lineage, run_folder
 from quorate.orchestrator.storage.journal import read_journal
 from quorate.orchestrator.storage.outages import warn_once
 from quorate.orchestrator.storage.run_folder import read_report
 from quorate.orchestrator.storage.snapshots import is_snapshot
+from quorate.orchestrator.use import backbone_copy
+from quorate.orchestrator.use.client_model import has_personal_models, personal_adapters
+from quorate.orchestrator.use.open_model import Opened, model_at
 from quorate.schemas.adapter import AdapterFacts
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import ConfigError
@@ -144,8 +145,8 @@ def export(
     lineage = [run.model_dump(mode="json") for run in _lineage.lineage(report.run, adapter.facts.version, events)]
     with run_folder.atomic_folder(to) as part:
         if tag is None:
-            _export.write(model.features.backbone, part / _backbone_copy.FOLDER)
-            _backbone_copy.record(adapter.facts, part)
+            _export.write(model.features.backbone, part / backbone_copy.FOLDER)
+            backbone_copy.record(adapter.facts, part)
         _write_all(part, opened, clients, plugins, lineage)
         card = model_card.CardData(
             _shown(adapter.facts), report, tuple(events), tag, size(adapter.tensors), is_personal, tuple(clients),

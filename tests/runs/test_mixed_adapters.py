@@ -11,8 +11,8 @@ import torch
 from PIL import Image
 
 import quorate
-from quorate.orchestrator.export.client_model import chosen
 from quorate.orchestrator.storage.journal import read_journal
+from quorate.orchestrator.use.client_model import chosen
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import ConfigError
 from quorate.workers.data import packed_images

@@ -15,8 +15,8 @@ from quorate.infra.blobs import FileBlobs
 from quorate.infra.runtime import Runtime
 from quorate.orchestrator import run as runs
 from quorate.orchestrator.experiment.loader import plan
-from quorate.orchestrator.export.client_model import chosen
 from quorate.orchestrator.storage import run_folder
+from quorate.orchestrator.use.client_model import chosen
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment
 from quorate.workers.execution import client_tasks, private_state

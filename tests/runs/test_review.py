@@ -14,9 +14,9 @@ from sklearn.linear_model import Ridge
 from sklearn.model_selection import LeaveOneGroupOut, cross_val_predict
 
 import quorate
-from quorate.orchestrator.api._review import left_out_scores as ridge
 from quorate.orchestrator.discovery.labelled import read_labelled
 from quorate.orchestrator.discovery.reading import Choices
+from quorate.orchestrator.use.review import left_out_scores as ridge
 from quorate.schemas.errors import ConfigError, DataError
 from tests.support.api_experiments import TOY, asked
 from tests.support.site_federation import command, site_in

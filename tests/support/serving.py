@@ -14,13 +14,13 @@ import torch
 from PIL import Image
 from prometheus_client.parser import text_string_to_metric_families
 
-from quorate.orchestrator._serving.app import make_app
-from quorate.orchestrator._serving.predictor import Predictor
-from quorate.orchestrator._serving.server import bound_socket, make_server, url_of
-from quorate.orchestrator._serving.uploads import Limits
-from quorate.orchestrator.export._open_model import open_model
-from quorate.orchestrator.export.result_lookup import Wanted
 from quorate.orchestrator.storage import run_folder
+from quorate.orchestrator.use.open_model import open_model
+from quorate.orchestrator.use.result_lookup import Wanted
+from quorate.orchestrator.use.serving.app import make_app
+from quorate.orchestrator.use.serving.predictor import Predictor
+from quorate.orchestrator.use.serving.server import bound_socket, make_server, url_of
+from quorate.orchestrator.use.serving.uploads import Limits
 from quorate.workers.inference._answer import Answer
 from quorate.workers.inference.classifier import Classifier
 from tests.support import embedded

@@ -37,13 +37,13 @@ FOLDERS: dict[str, tuple[str, ...]] = {
     "reports": ("formatting", "storage"),
     "audit": ("storage",),
     "discovery": ("experiment", "formatting"),
-    "export": ("formatting", "privacy", "reports", "storage"),
+    "use": ("discovery", "experiment", "formatting", "reports", "storage"),
+    "export": ("formatting", "privacy", "reports", "storage", "use"),
     "run": ("experiment", "engine", "monitoring", "reports", "storage"),
     "api": (
         *("discovery", "experiment", "export", "formatting", "monitoring", "privacy", "reports", "run", "status_line"),
-        "storage",
+        *("storage", "use"),
     ),
-    "_serving": ("formatting",),
     "service": ("api", "experiment", "formatting", "monitoring", "run", "storage"),
 }
 """What each part of the orchestrator may import of the others. `cli` may import all of them."""
@@ -56,7 +56,7 @@ HOMES = {
     **dict.fromkeys(("torch", "torchvision", "safetensors"), ("workers", "orchestrator")),
     "open_clip": ("workers.models",),
     "datasets": ("workers.datasets",),
-    **dict.fromkeys(("starlette", "uvicorn", "python_multipart"), ("orchestrator._serving",)),
+    **dict.fromkeys(("starlette", "uvicorn", "python_multipart"), ("orchestrator.use.serving",)),
 }
 """Libraries that only some packages may import."""
 
@@ -158,7 +158,7 @@ def too_long(module: str, source: str) -> list[str]:
 
 def synchronous(module: str, source: str) -> list[str]:
     """`async def`: asynchronous is the protocol, not the code. Only the web framework of `quorate serve` needs it."""
-    if _within(module, ("orchestrator._serving",)):
+    if _within(module, ("orchestrator.use.serving",)):
         return []
     return [f"{module}.{n.name}" for n in _nodes(source) if isinstance(n, ast.AsyncFunctionDef)]
 

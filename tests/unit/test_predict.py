@@ -15,8 +15,8 @@ from click.testing import CliRunner
 from quorate.infra.formats._safe_csv import csv_line
 from quorate.orchestrator.cli import predict as command
 from quorate.orchestrator.cli.app import quorate as cli
+from quorate.orchestrator.use.predicting.group_answer import GroupAnswer
 from quorate.workers.inference._answer import Answer
-from quorate.workers.inference._group_answer import GroupAnswer
 from quorate.workers.inference.classifier import Classifier
 from tests.support.dicom_files import dicom
 from tests.support.serving import TOY, coloured, flag_by_colour, run

@@ -21,9 +21,9 @@ from open_inference.openapi.client import OpenInferenceClient
 from PIL import Image
 
 from quorate import __version__
-from quorate.orchestrator._serving import metrics as metrics_module
-from quorate.orchestrator._serving.access import check_exposure
 from quorate.orchestrator.cli.app import quorate as cli
+from quorate.orchestrator.use.serving import metrics as metrics_module
+from quorate.orchestrator.use.serving.access import check_exposure
 from quorate.schemas.errors import ConfigError, QuorateError
 from quorate.workers.pixels.decoding import FORMAT_NAMES
 from tests.stack.servers import eventually

@@ -8,11 +8,11 @@ from pathlib import Path
 import torch
 
 from quorate.infra.formats.yaml_files import Document
-from quorate.orchestrator.api._review.left_out_scores import left_out_scores
 from quorate.orchestrator.discovery.image_shapes import choose_fit
 from quorate.orchestrator.discovery.labelled import Labelled
 from quorate.orchestrator.discovery.new_experiment import PHOTOS, _backbone
 from quorate.orchestrator.formatting import listed
+from quorate.orchestrator.use.review.left_out_scores import left_out_scores
 from quorate.schemas._suspect import Suspect
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.experiment import Model

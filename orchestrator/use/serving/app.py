@@ -12,12 +12,12 @@ from starlette.requests import Request
 from starlette.responses import JSONResponse, Response
 from starlette.routing import Route
 
-from quorate.orchestrator._serving import open_inference
-from quorate.orchestrator._serving.access import check_access
-from quorate.orchestrator._serving.metrics import Metrics
-from quorate.orchestrator._serving.predictor import Predictor
-from quorate.orchestrator._serving.uploads import Limits, Refusal, Uploads, image_in
-from quorate.workers.inference._ranking import ranked
+from quorate.orchestrator.use.predicting.ranking import ranked
+from quorate.orchestrator.use.serving import open_inference
+from quorate.orchestrator.use.serving.access import check_access
+from quorate.orchestrator.use.serving.metrics import Metrics
+from quorate.orchestrator.use.serving.predictor import Predictor
+from quorate.orchestrator.use.serving.uploads import Limits, Refusal, Uploads, image_in
 
 Handler = Callable[[Request], Awaitable[Response]]
 

@@ -9,7 +9,7 @@ from typing import Any
 import numpy as np
 from sklearn.metrics import confusion_matrix
 
-from quorate.orchestrator.api._scoring.intervals import Mask, Numbers, auc, share, share_or_none
+from quorate.orchestrator.use.scoring.intervals import Mask, Numbers, auc, share, share_or_none
 from quorate.schemas._scored import Bin, Calibration, Estimate, Flags, Mistake, Scores, ScoresOfClass
 from quorate.schemas.class_scores import Cell
 from quorate.workers.data.images import Indices

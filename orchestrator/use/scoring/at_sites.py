@@ -4,10 +4,10 @@ from collections.abc import Collection, Iterable, Sequence
 from pathlib import Path
 
 from quorate.infra.formats.yaml_files import Document
-from quorate.orchestrator.api._scoring.intervals import auc_interval
 from quorate.orchestrator.experiment import loader, starting_model
 from quorate.orchestrator.experiment.privacy_rules import MAX_IN_FLIGHT
 from quorate.orchestrator.reports.confidence_intervals import _grouped_wilson
+from quorate.orchestrator.use.scoring.intervals import auc_interval
 from quorate.schemas._scored import Accuracy, Estimate, EvaluationAtSites, ScoresOfClass
 from quorate.schemas.class_scores import ClassScores, Predictions, _totals, _units
 from quorate.schemas.errors import PluginError

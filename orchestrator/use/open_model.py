@@ -7,11 +7,11 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from quorate.infra import settings
-from quorate.orchestrator.export import _backbone_copy
-from quorate.orchestrator.export.client_model import chosen, has_personal_models
-from quorate.orchestrator.export.result_lookup import Wanted, find_result
 from quorate.orchestrator.storage import run_folder
 from quorate.orchestrator.storage.journal import read_journal
+from quorate.orchestrator.use import backbone_copy
+from quorate.orchestrator.use.client_model import chosen, has_personal_models
+from quorate.orchestrator.use.result_lookup import Wanted, find_result
 from quorate.schemas._reliability import ReportedDoubt
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.evaluations import Evaluations
@@ -67,7 +67,7 @@ def model_at(
     try:
         model = classifier(with_weights(adapter, weights), cache, plugins)
     except WeightsUnavailable:
-        if weights or (on_copy := _backbone_copy.on_copy(adapter, folder)) is None:
+        if weights or (on_copy := backbone_copy.on_copy(adapter, folder)) is None:
             raise
         model = classifier(on_copy, cache, plugins)
     return Opened(model, adapter, folder, tuple(_notes(model, plugins)))

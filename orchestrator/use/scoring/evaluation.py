@@ -8,16 +8,16 @@ from pathlib import Path
 import numpy as np
 
 from quorate.infra import settings
-from quorate.orchestrator.api._scoring import intervals
-from quorate.orchestrator.api._scoring.columns import split_by
-from quorate.orchestrator.api._scoring.intervals import Mask
-from quorate.orchestrator.api._scoring.scores import Answers, calibration, confusion, mistakes, scores
-from quorate.orchestrator.api._scoring.seen import record_of
 from quorate.orchestrator.discovery.labelled import Labelled, model_names, read_labelled
 from quorate.orchestrator.discovery.reading import Choices
-from quorate.orchestrator.export._open_model import Opened
 from quorate.orchestrator.formatting import listed, path_text
 from quorate.orchestrator.reports.html.file import _write
+from quorate.orchestrator.use.open_model import Opened
+from quorate.orchestrator.use.scoring import intervals
+from quorate.orchestrator.use.scoring.columns import split_by
+from quorate.orchestrator.use.scoring.intervals import Mask
+from quorate.orchestrator.use.scoring.scores import Answers, calibration, confusion, mistakes, scores
+from quorate.orchestrator.use.scoring.seen import record_of
 from quorate.schemas._scored import Evaluation, Seen
 from quorate.schemas.adapter import AdapterFacts
 from quorate.schemas.errors import ConfigError

@@ -4,8 +4,8 @@ from pathlib import Path
 
 from quorate.orchestrator.discovery.labelled import Labelled
 from quorate.orchestrator.experiment.starting_model import _split_of
-from quorate.orchestrator.export._open_model import Opened
 from quorate.orchestrator.storage.run_folder import ADAPTER
+from quorate.orchestrator.use.open_model import Opened
 from quorate.schemas.splits import SplitRecord
 from quorate.workers.data.run_split import SiteRecords
 from quorate.workers.governance.site_file import site_here

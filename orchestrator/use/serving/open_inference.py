@@ -9,9 +9,9 @@ from typing import Any, Literal
 from pydantic import BaseModel, ValidationError
 
 from quorate import __version__
+from quorate.orchestrator.use.predicting.ranking import has_labels
 from quorate.schemas.validation_errors import shorten
 from quorate.workers.inference._answer import Answer
-from quorate.workers.inference._ranking import has_labels
 from quorate.workers.inference.classifier import Classifier
 
 SERVER = {"name": "quorate", "version": __version__, "extensions": []}

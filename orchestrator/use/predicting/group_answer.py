@@ -5,9 +5,9 @@ from dataclasses import dataclass
 import numpy as np
 import torch
 
+from quorate.orchestrator.use.predicting.ranking import ranked
 from quorate.schemas._prediction import GroupPrediction
 from quorate.workers.inference._answer import Answer
-from quorate.workers.inference._ranking import ranked
 from quorate.workers.inference.classifier import Classifier
 
 
