@@ -27,8 +27,8 @@ from PIL import Image
 
 from benchmarks.machine import here
 from quorate.orchestrator.cli.app import quorate
+from quorate.orchestrator.storage.model_lookup import Wanted
 from quorate.orchestrator.use.open_model import open_model
-from quorate.orchestrator.use.result_lookup import Wanted
 from quorate.orchestrator.use.serving.app import make_app
 from quorate.orchestrator.use.serving.predictor import Predictor
 from quorate.orchestrator.use.serving.server import bound_socket, make_server

@@ -12,6 +12,8 @@ import importlib.util
 import os
 import re
 import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Annotated, Any, Literal, Self
 from urllib.parse import parse_qs, quote, urlsplit
@@ -271,6 +273,20 @@ def read() -> Settings:
         raise SettingsError(variable + first["msg"].removeprefix("Value error, ")) from None
     except _SourceError as e:
         raise SettingsError(str(e).splitlines()[0]) from None
+
+
+@contextmanager
+def weights_beside(site: Path | None) -> Iterator[None]:
+    """In the block, this process and those that it starts look for `weights` beside a site.yaml by default."""
+    variable = f"{PREFIX}WEIGHTS"
+    if site is None or os.environ.get(variable) or os.environ.get(f"{variable}_FILE"):
+        yield
+        return
+    os.environ[variable] = str(site.parent / "weights")
+    try:
+        yield
+    finally:
+        os.environ.pop(variable, None)
 
 
 def current_worker_key() -> str | None:

@@ -20,16 +20,16 @@ from quorate.orchestrator.api.starting_message import print_starting
 from quorate.orchestrator.experiment.shipped import shipped
 from quorate.orchestrator.formatting import print_error
 from quorate.orchestrator.reports import comparison
-from quorate.orchestrator.storage import run_folder
 from quorate.orchestrator.storage.journal import read_journal
-from quorate.orchestrator.use.result_lookup import Wanted, find_result
+from quorate.orchestrator.storage.model_lookup import Wanted
+from quorate.orchestrator.use.result_lookup import find_result
 from quorate.schemas.errors import AggregationError, Cancelled, ConfigError, QuorumError, RunFailed
 from quorate.schemas.experiment import Experiment, Model
 from quorate.schemas.input_parsing import parse_input
 
 if TYPE_CHECKING:
     from quorate.orchestrator.api.progress import Progress
-    from quorate.orchestrator.use.scoring.evaluation import Candidate
+    from quorate.orchestrator.use.open_model import Opened
     from quorate.schemas._scored import Evaluation
 
 Source = str | Path | Mapping[str, Any] | Experiment
@@ -121,25 +121,24 @@ def load(
     site: str | Path | None = None,
     version: int | None = None,
     error_rate: float | None = None,
+    best: bool = False,
 ) -> Result:
-    """The result of an earlier run, by its name or its folder.
+    """The result of an earlier run, by its name or its folder; or the model of an export or an adapter file.
 
     group, client: whose model to use, if the run has one per group, or if clients have models of their own.
     weights: the file with the weights of the backbone, if it is not where the run had it. plugins: those from outside
     Quorate (`package.module:Class`) that may be loaded. site: at a site, its site.yaml, if that is not in this folder.
     version: any stored one, also while the run goes on. What is not in `runs/NAME` is copied to `runs/NAME@VERSION`.
-    error_rate: in place of the run's `evaluate.error_rate`.
+    error_rate: in place of the run's `evaluate.error_rate`. best: the best version by validation.
 
-    Raises ConfigError if there is no result.
+    Raises ConfigError if there is no such model, or if the name stands for two different ones.
     """
     logs.set_up_library()
     path, kept = (None if file is None else Path(file).expanduser() for file in (weights, site))
-    found = find_result(Wanted(os.path.expanduser(str(run)), version, client=client, site=kept))
-    folder = run_folder.find_folder(found.run)
+    found = find_result(Wanted(str(run), version, best, client, kept, error_rate, group, path, plugins))
     return Result(
-        folder, group=group, client=client, weights=path, plugins=plugins, best=found.best, site=kept,
-        error_rate=error_rate,
-    )  # fmt: skip
+        found.file, group=group, client=client, weights=path, plugins=plugins, site=kept, error_rate=error_rate
+    )
 
 
 def compare(runs: str | Path | Result | Iterable[str | Path | Result]) -> Comparison:
@@ -156,7 +155,7 @@ def compare(runs: str | Path | Result | Iterable[str | Path | Result]) -> Compar
         raise ConfigError("a comparison is of last versions", hint="pass the results without .best")
     folders: dict[str, Path] = {}
     for result in results:
-        if (first := folders.setdefault(result.name, result.folder)).resolve() != result.folder.resolve():
+        if (first := folders.setdefault(result.details.run, result.folder)).resolve() != result.folder.resolve():
             raise ConfigError(
                 f"{first} and {result.folder} are both called {result.name}", hint="give each run its own name"
             )
@@ -192,22 +191,19 @@ def evaluate(
     from quorate.workers.standard_settings import standard_settings  # noqa: PLC0415
 
     choices = Choices.checked(layout, exclude, columns or {}, root, encoding, classes=rename)
-    site = model._site if isinstance(model, Result) else None
+    site = model._wanted.site if isinstance(model, Result) else None
     with standard_settings(), ExitStack() as stack:
-        models = [_candidate(named, stack) for named in (model, against) if named is not None]
+        models = [_opened(named, stack) for named in (model, against) if named is not None]
         found = evaluation.evaluate(models, Path(images), choices, [by] if isinstance(by, str) else by, site)
     if html is not None:
         evaluation.write_page(found, Path(html).expanduser())
     return found
 
 
-def _candidate(model: str | Path | Result, stack: ExitStack) -> "Candidate":
+def _opened(model: str | Path | Result, stack: ExitStack) -> "Opened":
     from quorate.orchestrator.use.open_model import open_model  # noqa: PLC0415
-    from quorate.orchestrator.use.scoring.evaluation import Candidate  # noqa: PLC0415
 
-    if isinstance(model, Result):
-        return Candidate(model._opened, model._group)
-    return Candidate(stack.enter_context(open_model(Wanted(os.path.expanduser(model)))))
+    return model._opened if isinstance(model, Result) else stack.enter_context(open_model(Wanted(str(model))))
 
 
 def check(experiment: Source, **changes: Any) -> Findings:

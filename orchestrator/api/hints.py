@@ -19,6 +19,7 @@ REWORDED = {
     r"\} rename=\{": ", ",
     r"--encoding ([\w-]+)": r"encoding='\1'",
     r"--layout ": "layout=",
+    r"--onnx\b": "onnx=True",
     r"--root\b": "root=",
     r"(?<!\S)--name\b": "name",
     r"(?<!\S)--(group|client|weights)\b": r"quorate.load(..., \1=)",

@@ -17,13 +17,15 @@ from quorate.orchestrator.reports.run_catalog import saved_timeline
 from quorate.orchestrator.reports.verdict import verdicts
 from quorate.orchestrator.storage import run_folder
 from quorate.orchestrator.storage.journal import read_journal
+from quorate.orchestrator.storage.model_lookup import Wanted
+from quorate.schemas.adapter import AdapterFacts
 from quorate.schemas.class_scores import ClassScores
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.evaluations import Evaluations, mean
 from quorate.schemas.events import StartedEvent, first
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.report import Report
-from quorate.schemas.run_records import LedgerEntry
+from quorate.schemas.run_records import Event, LedgerEntry
 
 if TYPE_CHECKING:
     import numpy as np
@@ -47,6 +49,9 @@ class Result:
 
     It describes one version. If the run gets more versions, the scores stay, and so does a model that is in use.
     Whatever would have to read the replaced files raises ConfigError.
+
+    The result of an export or a lone adapter file only has the model: it predicts, and knows its `name`, `version` and
+    `classes`. The scores stay with the run, so asking for them raises ConfigError.
     """
 
     def __init__(
@@ -61,20 +66,25 @@ class Result:
         site: Path | None = None,
         error_rate: float | None = None,
     ) -> None:
-        """The parameters are those of `quorate.load`; plugins None: all may be loaded."""
-        self.folder, self._site, self._error_rate = folder.absolute(), site, error_rate
-        self._group, self._client, self._weights, self._plugins = group, client, weights, plugins
-        self.is_best, self._adapter = best, run_folder.find_best(self.folder) if best else self.folder
-        self._report = run_folder.read_report(self.folder / run_folder.REPORT)
-        self._events = read_journal(self.folder)
+        """folder: or an adapter file. The others are those of `quorate.load`; plugins None: all may be loaded."""
+        path = folder.absolute()
+        self._file = run_folder.best_in(path) if best else run_folder.adapter_in(path) or path / run_folder.ADAPTER
+        self._wanted = Wanted(str(path), None, best, client, site, error_rate, group, weights, plugins)
+        self.folder, self.is_best = self._file.parent, self._file.name == run_folder.BEST
+        self._stored = self._read_stored()
+        self._journal = read_journal(self.folder) if self._has_scores else []
 
     def __repr__(self) -> str:
+        if not self._has_scores:
+            return f"<quorate.Result {self.name}: version {self.version}, without the scores of its run>"
         change = "accuracy " + " -> ".join(map(percent, self.details.accuracy.change()))
         others = {"alone": self.alone, "personal": self.personal}
         change += "".join(f", {name} {percent(value)}" for name, value in others.items() if value is not None)
         return f"<quorate.Result {self.name}: {self.details.status}, {change}>"
 
     def _repr_html_(self) -> str:
+        if not self._has_scores:
+            return paragraph(f"{self.name}: version {self.version}, without the scores of its run")
         held_out = [
             {"domain": name, "zero_shot": held.zero_shot, "accuracy": held.final}
             for name, held in self.details.accuracy.held_out.items()
@@ -94,7 +104,7 @@ class Result:
     @cached_property
     def details(self) -> Report:
         """Everything that report.json has: bytes, seconds, staleness, and accuracy by client and held-out domain."""
-        report = self._report
+        report = self._require_report()
         if not (self.is_best and report.best):
             return report
         scores = summary.scores_at(Evaluations(self._events), report.best.version)
@@ -104,21 +114,28 @@ class Result:
     def best(self) -> "Result":
         """The same result with the best version by validation in the place of the last one. Raises ConfigError."""
         self._check_unchanged()
+        self._require_report()
+        wanted = self._wanted
         return Result(
-            self.folder, group=self._group, client=self._client, weights=self._weights, plugins=self._plugins,
-            best=True, site=self._site, error_rate=self._error_rate,
+            self.folder, group=wanted.group, client=wanted.client, weights=wanted.weights, plugins=wanted.plugins,
+            best=True, site=wanted.site, error_rate=wanted.error_rate,
         )  # fmt: skip
 
     @property
     def adapter_file(self) -> Path:
         """The file with the tensors."""
         self._check_unchanged()
-        return run_folder.find_adapter(self._adapter)
+        return self._file
 
     @property
     def name(self) -> str:
         """The name of the run."""
-        return self.details.run
+        return self._stored.run
+
+    @property
+    def version(self) -> int:
+        """The version of the model."""
+        return self.details.version if self._has_scores else self._stored.version
 
     @property
     def accuracy(self) -> float | None:
@@ -206,6 +223,8 @@ class Result:
     @cached_property
     def classes(self) -> tuple[str, ...]:
         """The names of the classes, in the order of `predict_proba`."""
+        if isinstance(self._stored, AdapterFacts):
+            return self._stored.classes
         return Evaluations(self._events).classes or self._classifier.facts.classes
 
     @cached_property
@@ -297,23 +316,22 @@ class Result:
         """
         self._check_unchanged()
         target = Path(path or f"{self.name}.html").expanduser()
-        write_page(saved_timeline(self.folder), self._events, target, self._pictures(pictures) if pictures else ())
+        events = self._events
+        write_page(saved_timeline(self.folder), events, target, self._pictures(pictures) if pictures else ())
         return target
 
     @python_hints()
-    def export(self, folder: str | Path, *, onnx: bool = False) -> Path:
+    def export(self, folder: str | Path, *, onnx: bool = False, single_output: bool = False) -> Path:
         """Write a new folder for people who have open_clip but not Quorate, with a model card. Returns its path.
 
-        onnx: also write model.onnx, checked by onnxruntime. Raises ConfigError if the folder exists.
+        onnx: also write model.onnx, checked by onnxruntime. single_output: it has the probabilities, but no flags.
+        Raises ConfigError if the folder exists.
         """
         from quorate.orchestrator.export import bundle  # noqa: PLC0415
 
         self._check_unchanged()
         to = Path(folder).expanduser()
-        bundle.export(
-            str(self.folder), to, group=self._group, client=self._client, weights=self._weights, plugins=self._plugins,
-            best=self.is_best, onnx=onnx, site=self._site, error_rate=self._error_rate,
-        )  # fmt: skip
+        bundle.export_file(self._file, self._wanted, to, onnx=onnx, single_output=single_output)
         return to
 
     def _pictures(self, source: bool | str | Path) -> "list[Picture]":
@@ -323,17 +341,37 @@ class Result:
         if isinstance(source, bool):
             experiment = Experiment.from_stored(first(self._events, StartedEvent).experiment)
             split = run_folder.read_split(self.folder)
-            images = pictures.of_test_splits(experiment, settings.read().cache, self._plugins, split)
+            images = pictures.of_test_splits(experiment, settings.read().cache, self._wanted.plugins, split)
         else:
             images = pictures.of_folder(Path(source).expanduser(), self._classifier.facts.classes)
         with standard_settings():
             return pictures.classified(images, self._classifier)
 
+    def _read_stored(self) -> Report | AdapterFacts:
+        """The report of the run, or the facts of an adapter that has none beside it."""
+        if run_folder.is_of_run_folder(self._file) or not self._file.is_file():
+            return run_folder.read_report(self.folder / run_folder.REPORT)
+        return run_folder.checked_adapter(self._file).facts
+
+    @property
+    def _has_scores(self) -> bool:
+        return isinstance(self._stored, Report)
+
+    def _require_report(self) -> Report:
+        if isinstance(self._stored, Report):
+            return self._stored
+        hint = f"load its run, {run_folder.FOLDER}/{self.name}, or score it with quorate.evaluate"
+        raise ConfigError(f"{self._file} has the model of its run, but not the scores", hint=hint)
+
+    @property
+    def _events(self) -> list[Event]:
+        self._require_report()
+        return self._journal
+
     def _check_unchanged(self) -> None:
         """Raises ConfigError if the folder holds another result by now."""
-        now = run_folder.read_report(self.folder / run_folder.REPORT)
-        if (now.version, now.adapter_sha256) != (self._report.version, self._report.adapter_sha256):
-            message = f"this result is version {self.details.version} of {self.name}, whose files have been replaced"
+        if _identity(self._read_stored()) != _identity(self._stored):
+            message = f"this result is version {self.version} of {self.name}, whose files have been replaced"
             raise ConfigError(message, hint=f"quorate.load({self.name!r}) reads the new ones")
 
     @cached_property
@@ -343,13 +381,14 @@ class Result:
     @cached_property
     @python_hints()
     def _opened(self) -> "Opened":
-        from quorate.orchestrator.use.open_model import model_at  # noqa: PLC0415
+        from quorate.orchestrator.use.open_model import open_file  # noqa: PLC0415
         from quorate.workers.standard_settings import standard_settings  # noqa: PLC0415
 
         with standard_settings():
-            opened = model_at(
-                self._adapter, self._client, self._site, group=self._group, weights=self._weights,
-                plugins=self._plugins, error_rate=self._error_rate,
-            )  # fmt: skip
+            opened = open_file(self._file, self._wanted)
         self._check_unchanged()
         return opened
+
+
+def _identity(stored: Report | AdapterFacts) -> tuple[int, str | None]:
+    return stored.version, stored.adapter_sha256 if isinstance(stored, Report) else stored.sha256

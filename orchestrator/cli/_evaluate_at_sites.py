@@ -1,9 +1,8 @@
 """`quorate evaluate --at SITE`: starts the run that asks the sites, follows it, and prints its scores."""
 
 import sys
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from pathlib import Path
-from typing import Any
 
 import click
 from rich.console import Console
@@ -20,6 +19,7 @@ from quorate.orchestrator.service.follower import Follower
 from quorate.orchestrator.service.spool import Spool
 from quorate.orchestrator.storage import run_folder
 from quorate.orchestrator.storage.journal import read_journal
+from quorate.orchestrator.storage.model_lookup import Wanted
 from quorate.orchestrator.use.scoring.at_sites import experiment_for, scores_of
 from quorate.schemas.errors import ConfigError, RunFailed
 from quorate.schemas.experiment import Experiment
@@ -27,15 +27,12 @@ from quorate.schemas.messages import VISITORS
 
 
 def ask_sites(
-    model: Path, sites: Sequence[str], overrides: Sequence[str], choice: Mapping[str, Any], page: Path | None, *,
-    as_json: bool,
-) -> bool:  # fmt: skip
-    """Whether all sites have sent scores. choice: the options of MODEL. Raises ConfigError, RunFailed."""
-    if choice["group"] not in (None, VISITORS):
+    wanted: Wanted, sites: Sequence[str], overrides: Sequence[str], page: Path | None, *, as_json: bool
+) -> bool:
+    """Whether all sites have sent scores. Raises ConfigError, RunFailed."""
+    if wanted.group not in (None, VISITORS):
         raise ConfigError(f"with --at, --group can only be {VISITORS}")
-    experiment = experiment_for(
-        _named(model, choice), sites, for_visitors=bool(choice["group"]), plugins=choice["plugins"], overrides=overrides
-    )
+    experiment = experiment_for(wanted, sites, overrides)
     if experiment.model.inner_blocks:
         formatting.print_error("this model is for the owners that trained it; for another site, add --group visitors")
     result = Result(_run(experiment, quiet=as_json))
@@ -49,15 +46,6 @@ def ask_sites(
     if page:
         click.echo(f"wrote {formatting.path_text(result.report(page))}", err=as_json)
     return not found.without_scores
-
-
-def _named(model: Path, choice: Mapping[str, Any]) -> str:
-    """The model as `start_from` names it."""
-    if choice["version"] is None:
-        return str(run_folder.find_best(model).absolute() if choice["best"] else model)
-    if choice["best"]:
-        raise ConfigError("give either a version or --best")
-    return f"{model.name}@{choice['version']}"
 
 
 def _run(experiment: Experiment, *, quiet: bool) -> Path:

@@ -2,6 +2,7 @@
 
 import sys
 from contextlib import ExitStack
+from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -12,9 +13,10 @@ from quorate.orchestrator import formatting
 from quorate.orchestrator.api.starting_message import print_starting
 from quorate.orchestrator.cli._reading_options import READING, take_choices
 from quorate.orchestrator.cli.options import FILE, JSON, SiteName
-from quorate.orchestrator.cli.result_options import MODEL, _opened_model
+from quorate.orchestrator.cli.result_options import MODEL, MODEL_NAME, opened_model
 from quorate.orchestrator.formatting import print_error
 from quorate.orchestrator.reports._evaluation_text import print_evaluation
+from quorate.orchestrator.storage.model_lookup import Wanted
 from quorate.schemas.errors import ConfigError
 
 if TYPE_CHECKING:
@@ -28,10 +30,10 @@ _AT_SITES = {"model", "sites", "overrides", "html", "as_json", "best", "version"
 
 
 @click.command()
-@click.argument("model", type=FILE)
+@click.argument("model", type=MODEL_NAME)
 @click.argument("images", type=FILE, required=False)
 @click.option("--by", multiple=True, metavar="COLUMN", help="Split the scores by a column, owner or a DICOM tag.")
-@click.option("--against", type=FILE, metavar="MODEL", help="Compare with a second model on the same images.")
+@click.option("--against", type=MODEL_NAME, metavar="MODEL", help="Compare with a second model on the same images.")
 @click.option("--against-group", metavar="NAME", help="Like --group, for the second model.")
 @click.option("--against-client", metavar="NAME", help="Like --client, for the second model.")
 @click.option("--html", metavar="[FILE]", is_flag=False, flag_value="", help="Write a page (evaluation.html).")
@@ -42,7 +44,7 @@ _AT_SITES = {"model", "sites", "overrides", "html", "as_json", "best", "version"
 @click.option("--set", "overrides", multiple=True, metavar="PATH=YAML", help="With --at: change a key, e.g. start_s.")
 @READING
 @MODEL
-def evaluate(model: Path, images: Path | None, html: str | None, as_json: bool, **options: Any) -> None:
+def evaluate(model: str, images: Path | None, html: str | None, as_json: bool, **options: Any) -> None:
     """Score a MODEL (a run, an export or an adapter) on all IMAGES, whatever their split.
 
     IMAGES is a folder or a table that `quorate init` reads, an experiment, or a site.yaml.
@@ -56,7 +58,8 @@ def evaluate(model: Path, images: Path | None, html: str | None, as_json: bool, 
     if images is None:
         from quorate.orchestrator.cli._evaluate_at_sites import ask_sites  # noqa: PLC0415
 
-        sys.exit(0 if ask_sites(model, sites, overrides, options, page, as_json=as_json) else 1)
+        wanted = Wanted(model, options["version"], options["best"], group=options["group"], plugins=options["plugins"])
+        sys.exit(0 if ask_sites(wanted, sites, overrides, page, as_json=as_json) else 1)
     found = _evaluated(model, images, options, page, quiet=as_json)
     if as_json:
         click.echo(found.model_dump_json(indent=2))
@@ -87,20 +90,21 @@ def _check_options(
             raise ConfigError(f"{parameter.opts[0]} does not go with --at", hint="an owner can use it at the site")
 
 
-def _evaluated(model: Path, images: Path, options: dict[str, Any], page: Path | None, *, quiet: bool) -> "Evaluation":
+def _evaluated(model: str, images: Path, options: dict[str, Any], page: Path | None, *, quiet: bool) -> "Evaluation":
     from quorate.orchestrator.monitoring._encoding_status import showing_encoding  # noqa: PLC0415
     from quorate.orchestrator.use.scoring import evaluation  # noqa: PLC0415
 
     choices, by = take_choices(options), options.pop("by")
     other, group, client = map(options.pop, ("against", "against_group", "against_client"))
+    wanted = Wanted(model, **options)
     with ExitStack() as stack:
-        models = [evaluation.Candidate(stack.enter_context(_opened_model(model, **options)), options["group"])]
+        models = [stack.enter_context(opened_model(wanted))]
         if other:
-            choice = options | {"group": group, "client": client, "best": False, "version": None}
-            models.append(evaluation.Candidate(stack.enter_context(_opened_model(other, **choice)), group))
+            second = replace(wanted, run=other, group=group, client=client, best=False, version=None)
+            models.append(stack.enter_context(opened_model(second)))
         with showing_encoding(quiet=quiet):
-            found = evaluation.evaluate(models, images, choices, by, options["site"])
-    for note in found.notes[len(models[0].opened.notes) :]:  # those on the model are printed already
+            found = evaluation.evaluate(models, images, choices, by, wanted.site)
+    for note in found.notes[len(models[0].notes) :]:  # those on the model are printed already
         print_error(note)
     if page:
         evaluation.write_page(found, page)

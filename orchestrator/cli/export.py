@@ -9,27 +9,23 @@ from quorate.infra import logs
 from quorate.orchestrator.api.starting_message import print_starting
 from quorate.orchestrator.cli.options import FILE
 from quorate.orchestrator.cli.result_options import MODEL, result_folder
-from quorate.orchestrator.use.result_lookup import Wanted
+from quorate.orchestrator.storage.model_lookup import Wanted
 
 
 @click.command()
 @click.argument("run")
 @click.option("--to", required=True, type=FILE, metavar="DIR", help="The new folder.")
 @click.option("--onnx", is_flag=True, help="Also write model.onnx, and check it with onnxruntime.")
+@click.option("--single-output", is_flag=True, help="With --onnx: only the probabilities, without the flags.")
 @MODEL
-def export(
-    run: str, to: Path, *, onnx: bool, group: str | None, weights: Path | None, plugins: tuple[str, ...], **choice: Any
-) -> None:
+def export(run: str, to: Path, *, onnx: bool, single_output: bool = False, **choice: Any) -> None:
     """Write the result of RUN into a folder that needs open_clip but not Quorate, with a model card."""
     print_starting(None)
     from quorate.orchestrator.export import bundle  # noqa: PLC0415
 
     logs.setup("error")
     with result_folder(wanted := Wanted(run, **choice)) as found:
-        personal = bundle.export(
-            found.run, to, group=group, client=wanted.client, weights=weights, plugins=plugins, best=found.best,
-            site=wanted.site, onnx=onnx, error_rate=wanted.error_rate,
-        )  # fmt: skip
+        personal = bundle.export_file(found.file, wanted, to, onnx=onnx, single_output=single_output)
     click.echo(f"{to}/ holds {', '.join(sorted(p.name for p in to.iterdir()))}")
     if personal:
         click.echo(personal)

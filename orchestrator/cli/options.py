@@ -1,6 +1,5 @@
 """Types and options that several commands share."""
 
-import os
 from collections.abc import Callable
 from functools import reduce
 from pathlib import Path
@@ -9,6 +8,7 @@ from typing import Any, TypeVar
 import click
 from pydantic import TypeAdapter, ValidationError
 
+from quorate.infra import settings
 from quorate.orchestrator.experiment.shipped import shipped
 from quorate.schemas.base import TypedName
 
@@ -43,10 +43,7 @@ def together(*options: Callable[[Any], Any]) -> Callable[[F], F]:
 
 def _with_weights_beside(ctx: click.Context, _: click.Parameter | None, site: Path | None) -> Path | None:
     """Until the command ends, it and its child processes look for `weights` beside this site.yaml by default."""
-    variable = "QUORATE_WEIGHTS"
-    if site and not (os.environ.get(variable) or os.environ.get(f"{variable}_FILE")):
-        os.environ[variable] = str(site.parent / "weights")
-        ctx.find_root().call_on_close(lambda: os.environ.pop(variable, None))
+    ctx.find_root().with_resource(settings.weights_beside(site))
     return site
 
 

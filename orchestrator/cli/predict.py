@@ -14,8 +14,9 @@ from quorate.infra import logs
 from quorate.orchestrator.api.starting_message import print_starting
 from quorate.orchestrator.cli._prediction_output import Row, print_csv, print_json, print_text
 from quorate.orchestrator.cli.options import FILE
-from quorate.orchestrator.cli.result_options import MODEL, _opened_model
+from quorate.orchestrator.cli.result_options import MODEL, MODEL_NAME, opened_model
 from quorate.orchestrator.formatting import counted, path_text, plain, print_error
+from quorate.orchestrator.storage.model_lookup import Wanted
 from quorate.schemas.errors import DataError
 
 if TYPE_CHECKING:
@@ -35,7 +36,7 @@ _GroupOf = Callable[[Path], str]
 
 
 @click.command()
-@click.argument("adapter", type=FILE)
+@click.argument("adapter", type=MODEL_NAME)
 @click.argument("images", type=FILE, nargs=-1, required=True)
 @click.option("--top", default=3, show_default=True, type=click.IntRange(1), help="Classes per image.")
 @click.option("--text", "texts", multiple=True, help="A text to choose from, after training on captions. Repeat it.")
@@ -51,10 +52,10 @@ _GroupOf = Callable[[Path], str]
 @click.option("--path-column", default="path", show_default=True, metavar="NAME", help="Its column of file names.")
 @MODEL
 def predict(
-    adapter: Path, images: tuple[Path, ...], top: int, texts: tuple[str, ...], as_json: bool, *,
+    adapter: str, images: tuple[Path, ...], top: int, texts: tuple[str, ...], as_json: bool, *,
     as_csv: bool = False, per: str | None = None, table: Path | None = None, path_column: str = "path", **choice: Any,
 ) -> None:  # fmt: skip
-    """Print the likeliest classes of IMAGES (files or folders) by an ADAPTER (a file or a run).
+    """Print the likeliest classes of IMAGES (files or folders) by an ADAPTER (a run, an export or a file).
 
     With several labels per image, all above 50 % are printed, also beyond --top.
     After a run with evaluate.thresholds, each line also has the classes that are above theirs.
@@ -70,7 +71,7 @@ def predict(
     files = _Files(images)
     width = files.width()
     group_of = _grouping(files, per, table, path_column) if per else None
-    with _opened_model(adapter, **choice) as opened:
+    with opened_model(Wanted(adapter, **choice)) as opened:
         model = opened.classifier.among(texts)
     from quorate.orchestrator.use.predicting.ranking import has_labels  # noqa: PLC0415
 

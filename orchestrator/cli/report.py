@@ -17,6 +17,7 @@ from quorate.orchestrator.reports import plain_text, site_results
 from quorate.orchestrator.reports.html.file import write_page
 from quorate.orchestrator.reports.run_catalog import RunCatalog
 from quorate.orchestrator.storage.keys import valid_run_name
+from quorate.orchestrator.storage.run_folder import FOLDER
 from quorate.schemas.errors import ConfigError, SettingsError
 from quorate.schemas.timeline import RunTimeline, TimelineRound
 
@@ -98,5 +99,5 @@ def _write_page(catalog: RunCatalog, name: str, path: Path, pictures: str | None
     if pictures is None:
         write_page(catalog.timeline(name), events, path)
     else:
-        load(name).report(path, pictures=pictures or True)
+        load(FOLDER / name).report(path, pictures=pictures or True)
     click.echo(f"wrote {path} ({formatting.size(path.stat().st_size)})", err=True)

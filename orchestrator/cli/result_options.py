@@ -4,13 +4,14 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 import click
 
 from quorate.orchestrator.cli.options import BEST, CLIENT, GROUP, PLUGIN, SITE, WEIGHTS, together
 from quorate.orchestrator.formatting import print_error
-from quorate.orchestrator.use.result_lookup import Found, Wanted, find_result
+from quorate.orchestrator.storage.model_lookup import Wanted
+from quorate.orchestrator.use.result_lookup import Found, find_result
 
 if TYPE_CHECKING:
     from quorate.orchestrator.use.open_model import Opened
@@ -23,7 +24,9 @@ _ERROR_RATE = click.option(
 )
 
 MODEL = together(BEST, VERSION, GROUP, CLIENT, SITE, WEIGHTS, PLUGIN, _ERROR_RATE)
-"""The options that choose a model. A command passes those that it does not name on to `Wanted`."""
+"""The options that choose a model. Each is a field of `Wanted`."""
+MODEL_NAME = click.Path(readable=False)
+"""The type of a model's name. It stays text, because a Path would drop the `./` that tells a folder from a run."""
 
 
 @contextmanager
@@ -37,15 +40,13 @@ def result_folder(wanted: Wanted) -> Iterator[Found]:
 
 
 @contextmanager
-def _opened_model(
-    model: str | Path, *, group: str | None, weights: Path | None, plugins: tuple[str, ...], **choice: Any
-) -> Iterator["Opened"]:
+def opened_model(wanted: Wanted) -> Iterator["Opened"]:
     """The model that the options of MODEL choose. Prints its notes on stderr."""
     from quorate.orchestrator.use.open_model import open_model  # noqa: PLC0415
     from quorate.workers.device import use_exact_arithmetic  # noqa: PLC0415
 
     use_exact_arithmetic()
-    with open_model(Wanted(str(model), **choice), group=group, weights=weights, plugins=plugins) as opened:
+    with open_model(wanted) as opened:
         for note in opened.notes:
             print_error(note)
         yield opened

@@ -1,23 +1,22 @@
 """`quorate serve`: a model behind HTTP."""
 
 from contextlib import closing, suppress
-from pathlib import Path
 from typing import Any
 
 import click
 
 from quorate.infra import logs, settings
 from quorate.orchestrator.api.starting_message import print_starting
-from quorate.orchestrator.cli.options import FILE
-from quorate.orchestrator.cli.result_options import MODEL, _opened_model
+from quorate.orchestrator.cli.result_options import MODEL, MODEL_NAME, opened_model
 from quorate.orchestrator.formatting import counted, print_error
+from quorate.orchestrator.storage.model_lookup import Wanted
 from quorate.orchestrator.use.serving.access import check_exposure, is_loopback
 from quorate.orchestrator.use.serving.server import bound_socket, make_server, url_of
 from quorate.orchestrator.use.serving.uploads import Limits
 
 
 @click.command(context_settings={"show_default": True})
-@click.argument("model", type=FILE)
+@click.argument("model", type=MODEL_NAME)
 @click.option("--host", default="127.0.0.1", help="The address to listen on. Any but loopback needs a token.")
 @click.option("--port", default=8000, type=click.IntRange(0, 65_535), help="0 takes a free one.")
 @click.option("--max-mb", default=32, type=click.IntRange(1, 128), help="Megabytes of the largest upload.")
@@ -26,7 +25,7 @@ from quorate.orchestrator.use.serving.uploads import Limits
 @click.option("--text", "texts", multiple=True, help="A text to choose from, after training on captions. Repeat it.")
 @MODEL
 def serve(
-    *, model: Path, host: str, port: int, max_mb: int, max_requests: int, upload_seconds: int, texts: tuple[str, ...],
+    *, model: str, host: str, port: int, max_mb: int, max_requests: int, upload_seconds: int, texts: tuple[str, ...],
     **choice: Any,
 ) -> None:  # fmt: skip
     """Classify images over HTTP with a MODEL (a run, an export or an adapter).
@@ -44,7 +43,7 @@ def serve(
         from quorate.orchestrator.use.serving.predictor import Predictor  # noqa: PLC0415
 
         logs.setup("error")
-        with _opened_model(model, **choice) as opened:
+        with opened_model(Wanted(model, **choice)) as opened:
             classifier = opened.classifier.among(texts)
         with closing(Predictor(classifier)) as predictor, suppress(KeyboardInterrupt):
             server = make_server(make_app(predictor, Limits(max_mb * 10**6, max_requests, upload_seconds), token))

@@ -11,7 +11,8 @@ from pathlib import Path
 
 import torch
 
-from quorate.orchestrator.storage import keys, run_folder, snapshots
+from quorate.orchestrator.storage import run_folder, snapshots
+from quorate.orchestrator.storage.model_lookup import Wanted, find_model
 from quorate.schemas.errors import ConfigError, PluginError
 from quorate.schemas.experiment import Experiment, Setting
 from quorate.schemas.messages import ALL, VISITORS
@@ -25,46 +26,29 @@ from quorate.workers.tensors import Tensors
 
 
 def find(named: str, folder: Path) -> Path:
-    """The adapter file of a run (by name or folder), of an export, or at a path that may start at the folder.
+    """The adapter file of the model with this name. folder: where a relative path starts.
 
-    `RUN@VERSION` names any stored version. Raises ConfigError, BlobError.
+    Raises ConfigError, BlobError.
     """
-    paths = (run_folder.FOLDER / named, folder / Path(named).expanduser())
-    files = (path / run_folder.ADAPTER if path.is_dir() else path for path in paths)
-    file = next(filter(Path.is_file, files), None)
-    run, version = snapshots.split_version(named)
-    if version is not None and keys.is_run_name(run):
-        file = _version_of(run, version, copy=file)
-    elif file is None:
-        file = _last_in_store(named)
-    if file is None:
-        hint = "name a run, an adapter.safetensors, or the folder of one"
-        raise ConfigError(f"start_from: there is no result {named!r}", hint=hint)
-    return file.absolute()
-
-
-def _version_of(run: str, version: int, copy: Path | None) -> Path | None:
-    """The file of a version. One from the store is copied to `runs/`, because its run may delete it at any time."""
     try:
-        found = snapshots.find_version(run, version)
+        return lasting_file(Wanted(named), folder)
     except ConfigError as e:
-        if copy is None:
-            raise ConfigError(f"start_from: {e.message}", hint=e.hint) from None
-        return copy
-    if isinstance(found, snapshots.Snapshot):
-        return found.write(run_folder.FOLDER)[0] / run_folder.ADAPTER
-    return found or copy
+        raise type(e)(f"start_from: {e.message}", hint=e.hint) from None
 
 
-def _last_in_store(run: str) -> Path | None:
-    """The last version of a run that has ended elsewhere. Raises ConfigError if it has not ended."""
-    stored = snapshots.StoredRun.find(run)
-    if stored is None:
-        return None
-    if (final := stored.commits.final()) is None:
-        hint = f"name a version, such as {run}@{stored.versions()[-1]}"
-        raise ConfigError(f"start_from: run {run} has not ended", hint=hint)
-    return _version_of(run, final.version, None)
+def lasting_file(wanted: Wanted, folder: Path = Path()) -> Path:
+    """The absolute path of a model's adapter file. Raises ConfigError, BlobError.
+
+    A version from the store is copied to `runs/`, because its run may delete it at any time. A run that has not ended
+    needs a version, or the same experiment would start from another model each time.
+    """
+    found = find_model(wanted, folder, store_first=True)
+    if isinstance(found, Path):
+        return found.absolute()
+    if not found.has_ended and wanted.version is None and snapshots.split_version(wanted.run)[1] is None:
+        hint = f"name a version, such as {found.run}@{found.version}"
+        raise ConfigError(f"run {found.run} has not ended", hint=hint)
+    return (found.write(run_folder.FOLDER)[0] / run_folder.ADAPTER).absolute()
 
 
 def read(path: str | Path) -> Adapter:
@@ -92,11 +76,11 @@ def earlier_run(experiment: Experiment) -> EarlierRun | None:
     if experiment.start_from is None:
         return None
     adapter = read(experiment.start_from)
-    split = None if experiment.sites else _split_of(adapter, run_folder.find_adapter(Path(experiment.start_from)))
+    split = None if experiment.sites else split_of(adapter, run_folder.find_adapter(Path(experiment.start_from)))
     return EarlierRun(run=adapter.facts.run, seed=adapter.facts.seed, split=split)
 
 
-def _split_of(adapter: Adapter, file: Path) -> SplitRecord | None:
+def split_of(adapter: Adapter, file: Path) -> SplitRecord | None:
     """The record in the folder of the adapter's run. An export has none, but that folder may still be here."""
     if (file.parent / run_folder.REPORT).is_file() or snapshots.split_version(file.parent.name)[1] is not None:
         return run_folder.read_split(file.parent)

@@ -13,12 +13,14 @@ from quorate.infra.runtime import connect_blobs
 from quorate.orchestrator.export import _self_check, decoding_copy, model_card
 from quorate.orchestrator.storage import _lineage, run_folder
 from quorate.orchestrator.storage.journal import read_journal
+from quorate.orchestrator.storage.model_lookup import Wanted
 from quorate.orchestrator.storage.outages import warn_once
 from quorate.orchestrator.storage.run_folder import read_report
 from quorate.orchestrator.storage.snapshots import is_snapshot
 from quorate.orchestrator.use import backbone_copy
-from quorate.orchestrator.use.client_model import has_personal_models, personal_adapters
-from quorate.orchestrator.use.open_model import Opened, model_at
+from quorate.orchestrator.use.client_model import CLIENTS, has_personal_models, personal_adapters
+from quorate.orchestrator.use.open_model import Opened, open_file
+from quorate.orchestrator.use.result_lookup import find_result
 from quorate.schemas.adapter import AdapterFacts
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import ConfigError
@@ -116,29 +118,41 @@ INPUT = {
 """The input of `adapter.pt2` and how load.py makes it from an image, by whether the method learns from features."""
 
 
-@standard_settings()
 def export(
     run: str, to: Path, *, group: str | None = None, client: str | None = None, weights: Path | None = None,
     plugins: Collection[str] | None = (), best: bool = False, onnx: bool = False, site: Path | None = None,
     error_rate: float | None = None,
 ) -> str:  # fmt: skip
-    """Write the folder completely or not at all; a sentence on personal models, if the method has them.
+    """For programs of earlier releases: `export_file` with the name or the folder of a run."""
+    wanted = Wanted(str(run), None, best, client, site, error_rate, group, weights, plugins)
+    return export_file(find_result(wanted).file, wanted, to, onnx=onnx)
 
-    client: whose model to export, instead of the shared one and all personal ones. plugins, site: see `chosen`.
-    best: the best version by validation instead of the last one. onnx: add model.onnx.
-    error_rate: in place of the run's. Raises ConfigError, OSError.
+
+@standard_settings()
+def export_file(file: Path, wanted: Wanted, to: Path, *, onnx: bool = False, single_output: bool = False) -> str:
+    """Write the folder completely or not at all. Returns a sentence on personal models, if the method has them.
+
+    file: as `find_result` has found it. Without a client, the export has the shared model and all personal ones.
+    onnx: add model.onnx. single_output: leave the flags out of it. Raises ConfigError, OSError.
     """
-    folder = run_folder.find_folder(run)
+    if single_output and not onnx:
+        raise ConfigError("only the ONNX model can have a single output", hint="add --onnx")
+    if not run_folder.is_of_run_folder(file):
+        hint = f"export its run, {run_folder.FOLDER}/{run_folder.checked_adapter(file).facts.run}, or copy the export"
+        raise ConfigError(f"a model card needs the report of the run, which is not beside {file}", hint=hint)
     if to.exists():
         raise ConfigError(f"{to} exists already", hint="name a new folder")
     if onnx:
         onnx_model.require_libraries()
-    path = run_folder.find_best(folder) if best else folder
-    opened = model_at(path, client, site, group=group, weights=weights, plugins=plugins, error_rate=error_rate)
-    adapter, model = opened.adapter, opened.classifier
-    report, events = read_report(folder / "report.json"), read_journal(folder)
+    with settings.weights_beside(wanted.site):
+        return _export_opened(open_file(file, wanted), to, onnx=onnx, single_output=single_output)
+
+
+def _export_opened(opened: Opened, to: Path, *, onnx: bool, single_output: bool) -> str:
+    adapter, model, wanted = opened.adapter, opened.classifier, opened.wanted
+    report, events = read_report(opened.file.parent / run_folder.REPORT), read_journal(opened.file.parent)
     environment, tag = settings.read(), _export.tag(adapter.facts.backbone)
-    is_personal = client is None and not report.privacy and has_personal_models(adapter.facts.method.name)
+    is_personal = wanted.client is None and not report.privacy and has_personal_models(adapter.facts.method.name)
     are_stored = is_personal and not is_snapshot(events)
     clients = personal_adapters(adapter, events, connect_blobs(environment, warn_once)) if are_stored else {}
     _refuse_other_backbones(adapter, clients)
@@ -147,33 +161,33 @@ def export(
         if tag is None:
             _export.write(model.features.backbone, part / backbone_copy.FOLDER)
             backbone_copy.record(adapter.facts, part)
-        _write_all(part, opened, clients, plugins, lineage)
+        _write_all(part, opened, clients, lineage)
+        difference = onnx_model.write(model, part / "model.onnx", single_output=single_output) if onnx else None
         card = model_card.CardData(
             _shown(adapter.facts), report, tuple(events), tag, size(adapter.tensors), is_personal, tuple(clients),
-            model.module.cached, onnx_model.write(model, part / "model.onnx") if onnx else None,
-            fit_of(_export.preprocessing(model.features.backbone)), group == VISITORS and not adapter.facts.group,
+            model.module.cached, difference, fit_of(_export.preprocessing(model.features.backbone)),
+            is_for_visitors=wanted.group == VISITORS and not adapter.facts.group,
+            onnx_flags=() if single_output else model._flags.names,
         )  # fmt: skip
         (part / "README.md").write_text(model_card.write(card), encoding="utf-8")
-        if not (tag and weights):  # load.py would download the tag, perhaps on a machine without internet
+        if not (tag and wanted.weights):  # load.py would download the tag, perhaps on a machine without internet
             _self_check.check(part, model)
     return card.personal_note
 
 
-def _write_all(
-    folder: Path, opened: Opened, clients: dict[str, Adapter], plugins: Collection[str] | None, lineage: object
-) -> None:
+def _write_all(folder: Path, opened: Opened, clients: dict[str, Adapter], lineage: object) -> None:
     """Write the model, and the other ones below it."""
     adapter, model = opened.adapter, opened.classifier
     tag, fit = _export.tag(adapter.facts.backbone), adapter.facts.fit
     _write(folder, adapter, model, load_arguments(tag, fit=fit), lineage)
     for path, other in _other_models(adapter, clients).items():
         arguments = load_arguments(tag, "../" * len(path.parts), fit)
-        _write(folder / path, other, attached(other, model.features, plugins), arguments, lineage)
+        _write(folder / path, other, attached(other, model.features, opened.wanted.plugins), arguments, lineage)
 
 
 def _other_models(adapter: Adapter, clients: dict[str, Adapter]) -> dict[Path, Adapter]:
     """The personal models, and the one for visitors, by their folders in the export."""
-    models = {Path("clients", name): own for name, own in clients.items()}
+    models = {Path(CLIENTS, name): own for name, own in clients.items()}
     if adapter.facts.inner_blocks and adapter.facts.client is None:
         models[Path(VISITORS)] = adapter_file.of_group(adapter, VISITORS)
     return models

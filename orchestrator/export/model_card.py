@@ -76,6 +76,7 @@ class CardData:
     is_cached: whether the method learns from features and does not change the image tower.
     onnx_difference: between onnxruntime and torch, if the export has an ONNX model. fit: the one in force.
     is_for_visitors: whether this is the head on the embedding of a run with inner blocks.
+    onnx_flags: the further outputs of the ONNX model.
     """
 
     facts: AdapterFacts
@@ -89,6 +90,7 @@ class CardData:
     onnx_difference: float | None = None
     fit: Fit | None = None
     is_for_visitors: bool = False
+    onnx_flags: Sequence[str] = ()
 
     @property
     def site(self) -> str:
@@ -163,7 +165,8 @@ def _use(card: CardData) -> list[str]:
         rows.append(("`visitors/`", "the same files for the model for sites that took no part"))
     if card.onnx_difference is not None:
         checked = f"on drawn test pictures onnxruntime differs from torch by {card.onnx_difference:.1g} at most"
-        rows.append(("`model.onnx`", f"preprocessed `images` to `{output}`, image tower included; {checked}"))
+        outputs = ", ".join(f"`{name}`" for name in (output, *card.onnx_flags))
+        rows.append(("`model.onnx`", f"preprocessed `images` to {outputs}, image tower included; {checked}"))
     if card.tag is None:
         rows.append(("`backbone/`", "the frozen CLIP, in open_clip's `local-dir:` layout"))
     if card.clients:

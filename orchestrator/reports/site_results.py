@@ -1,4 +1,4 @@
-"""The results that a site has kept, as the journal of a run with this site alone, and as a table. Never loads torch."""
+"""The results that a site has kept, as a table of its scores. Never loads torch."""
 
 from collections.abc import Iterator, Sequence
 from typing import Any
@@ -6,44 +6,16 @@ from typing import Any
 from rich.console import Console
 
 from quorate.orchestrator.formatting import ago, percent, print_lines, table
+from quorate.orchestrator.storage.kept_versions import (  # noqa: F401 - earlier releases had these names here
+    COUNTS,
+    evaluations_up_to,
+    journal,
+)
 from quorate.schemas.messages import ClientResult
-from quorate.schemas.run_records import Event
-from quorate.schemas.site_records import KeptEvaluation
 from quorate.workers.governance.kept_results import KeptResults
 from quorate.workers.governance.site_file import site_here
 
 SCORES = ("zero_shot", "alone", "joint", "personal")
-COUNTS = {
-    "predictions", "zero_shot_predictions", "validation_predictions", "personal_predictions", "baselines",
-    "comparisons", "class_changes", "doubt", "margins",
-}  # fmt: skip
-
-
-def evaluations_up_to(results: KeptResults, run: str, version: int) -> list[KeptEvaluation]:
-    """All that a site has kept of a run up to a version, oldest first. Raises ConfigError."""
-    return [
-        kept for number in results.versions(run) if number <= version for kept in results.read(run, number).values()
-    ]
-
-
-def journal(evaluations: Sequence[KeptEvaluation]) -> list[Event]:
-    """The events of these evaluations, without an end."""
-    first, last = evaluations[0], evaluations[-1]
-    experiment = last.setting.experiment
-    started = {"experiment": experiment.model_dump(mode="json"), "seed": experiment.seed, "site": last.site}
-    started |= {"earlier": last.setting.earlier.run} if last.setting.earlier else {}
-    described = last.model_dump(mode="json", include={"clients", "domains"}) | {"held_out": sorted(last.held_out)}
-    described |= last.setting.model_dump(mode="json", include={"classes", "fingerprint"})
-    return [
-        _event("started", first, None, started | {"code_version": last.code_version, "virtual": False}),
-        _event("described", first, None, described),
-        *(
-            _event("evaluated", kept, r.client, r.metrics | r.model_dump(mode="json", include=COUNTS))
-            for kept in evaluations
-            for r in kept.results
-            if not r.failed
-        ),
-    ]
 
 
 def scores_here() -> list[dict[str, Any]]:
@@ -82,7 +54,3 @@ def print_scores(rows: Sequence[dict[str, Any]], console: Console) -> None:
         title += f" (balanced for {', '.join(dict.fromkeys(row['run'] for row in rows if row['balanced']))})"
     print_lines(console, title, wrap=True)
     console.print(table(head, cells, left=2))
-
-
-def _event(name: str, kept: KeptEvaluation, client: str | None, facts: dict[str, Any]) -> Event:
-    return Event(event=name, at=kept.time, wall=kept.time, version=kept.version, client=client, facts=facts)

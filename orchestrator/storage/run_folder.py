@@ -3,6 +3,7 @@
 Loading this module must not load torch: commands that only look at runs have to be quick.
 """
 
+import os
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
@@ -160,16 +161,6 @@ def _adapter(outcome: Outcome, experiment: Experiment, version: Version) -> byte
     return adapter_file(outcome.report.run, stored, outcome.events, replace(version, assignment=groups))[1]
 
 
-def find_folder(run: str) -> Path:
-    """The folder of a run's result, given the run's name or the folder itself. Raises ConfigError."""
-    for folder in (FOLDER / run, Path(run)):
-        if (folder / REPORT).is_file():
-            return folder
-    raise ConfigError(
-        f"there is no result of run {run!r} here", hint=f"{FOLDER}/NAME holds one; quorate runs lists them"
-    )
-
-
 def read_report(path: Path) -> Report:
     """A report.json. Raises ConfigError."""
     try:
@@ -190,28 +181,32 @@ def read_split(folder: Path) -> SplitRecord | None:
         raise ConfigError(f"{folder / SPLIT} is damaged", hint="copy the folder of the run again") from None
 
 
-def find_adapter(path: Path) -> Path:
-    """The adapter file at a path. The path may be the file, or a run's name or folder, or the folder of an export."""
-    files = [p / ADAPTER if p.is_dir() else p for p in (path, FOLDER / path) if p.exists()] or [path]
-    return next(filter(Path.exists, files), files[0])  # a run may be called like its folder of images
+def adapter_in(path: Path) -> Path | None:
+    """The adapter file at a path: the file itself, or that of an export or a run. None if the path holds no model.
 
-
-def find_best(path: Path) -> Path:
-    """The adapter file of a run's best version. path: as for `find_adapter`. Raises ConfigError."""
-    file = find_folder(str(path.parent if path.is_file() else path)) / BEST
-    if not file.is_file():
-        raise ConfigError(f"{file.parent} has no best version", hint="that needs validation images, and no `privacy`")
-    return file
-
-
-def read_run_adapter(path: Path) -> "Adapter":
-    """The adapter that `find_adapter` finds, checked against the report and the journal beside it.
-
-    Raises ConfigError.
+    The file does not exist if its run has failed before version 0.
     """
+    if os.path.isfile(path / ADAPTER) or os.path.isfile(path / REPORT):
+        return path / ADAPTER
+    return path if os.path.isfile(path) else None
+
+
+def is_of_run_folder(file: Path) -> bool:
+    """Whether this is the last or the best adapter in the folder of a run."""
+    return file.name in (ADAPTER, BEST) and (file.parent / REPORT).is_file()
+
+
+def best_in(folder: Path) -> Path:
+    """The adapter file of the best version in the folder of a run. Raises ConfigError."""
+    if not (folder / BEST).is_file():
+        raise ConfigError(f"{folder} has no best version", hint="that needs validation images, and no `privacy`")
+    return folder / BEST
+
+
+def checked_adapter(file: Path) -> "Adapter":
+    """The adapter in a file, checked against the report and the journal beside it. Raises ConfigError."""
     from quorate.workers.inference.adapter_file import read_adapter  # noqa: PLC0415
 
-    file = find_adapter(path)
     found = read_adapter(file)
     facts = found.facts.model_dump(mode="json")
     for name, value in _expected_facts(file).items():
@@ -236,3 +231,32 @@ def _expected_facts(file: Path) -> dict[str, Any]:
     else:
         found |= {"sha256": report.adapter_sha256, "version": report.version}
     return found | {"run": report.run, "seed": report.seed, "backbone_fingerprint": report.backbone_fingerprint}
+
+
+# Programs of earlier releases call the following functions with the name of a run or a path.
+
+
+def find_adapter(path: Path) -> Path:
+    """The adapter file that `model_lookup` finds on this disk, or else the path itself. Raises ConfigError."""
+    from quorate.orchestrator.storage.model_lookup import Wanted, search  # noqa: PLC0415
+
+    found = search(Wanted(str(path)))
+    return found if isinstance(found, Path) else path
+
+
+def find_folder(run: str) -> Path:
+    """The folder of a run's result. Raises ConfigError."""
+    if not is_of_run_folder(file := find_adapter(Path(run))):
+        hint = f"{FOLDER}/NAME holds one; quorate runs lists them"
+        raise ConfigError(f"there is no result of run {run!r} here", hint=hint)
+    return file.parent
+
+
+def find_best(path: Path) -> Path:
+    """The adapter file of a run's best version. Raises ConfigError."""
+    return best_in(find_folder(str(path)))
+
+
+def read_run_adapter(path: Path) -> "Adapter":
+    """The checked adapter that `find_adapter` finds. Raises ConfigError."""
+    return checked_adapter(find_adapter(path))

@@ -14,7 +14,6 @@ from quorate.infra.runtime import connect_blobs
 from quorate.orchestrator.storage import keys, personal_models, run_folder
 from quorate.orchestrator.storage.commits import Commits
 from quorate.orchestrator.storage.journal import FILE as JOURNAL
-from quorate.orchestrator.storage.journal import read_ends
 from quorate.orchestrator.storage.outages import warn_once
 from quorate.schemas.adapter import AdapterFacts
 from quorate.schemas.base import canonical
@@ -26,6 +25,7 @@ from quorate.schemas.run_records import Commit, Event, home
 from quorate.schemas.splits import SplitRecord
 
 if TYPE_CHECKING:
+    from quorate.workers.inference.adapter_file import Adapter
     from quorate.workers.tensors import Tensors
 
 MOST_LISTED = 12
@@ -38,6 +38,7 @@ class Snapshot:
 
     events: the journal as if the run had ended with this version (see `last_event`). tensors: the model of each group.
     groups: the group of each client. more: further files by name, such as personal models.
+    source: where it comes from, in words for the user.
     """
 
     run: str
@@ -46,18 +47,28 @@ class Snapshot:
     groups: dict[str, str]
     more: dict[str, bytes] = field(default_factory=dict)
     split: SplitRecord | None = None
+    source: str = "from the store"
 
     @property
     def version(self) -> int:
         """The number of the version."""
         return self.events[-1].version
 
+    @property
+    def has_ended(self) -> bool:
+        """Whether its run makes no further versions."""
+        return first(self.events[-1:], FinishedEvent).status != "unfinished"
+
+    def adapter(self) -> "Adapter":
+        """The model, as it would be read from its file."""
+        from quorate.workers.inference.adapter_file import Adapter, flatten_groups  # noqa: PLC0415
+
+        return Adapter(self._adapter_file()[0], flatten_groups(self.tensors))
+
     def write(self, parent: Path) -> tuple[Path, AdapterFacts]:
         """Write the folder `RUN@VERSION`, without a report. Returns it and the facts of its adapter. Raises OSError."""
-        folder, (only, *others) = parent / f"{self.run}@{self.version}", self.tensors
-        version = run_folder.Version(self.version, self.tensors, self.groups if others else {})
-        experiment, group = first(self.events, StartedEvent).experiment, None if others or only == ALL else only
-        facts, adapter = run_folder.adapter_file(self.run, experiment, self.events, version, group)
+        folder = parent / f"{self.run}@{self.version}"
+        facts, adapter = self._adapter_file()
         with suppress(ConfigError):
             if run_folder.read_report(folder / run_folder.REPORT).adapter_sha256 != facts.sha256:
                 (folder / run_folder.REPORT).unlink()  # of an earlier run of this name
@@ -67,6 +78,12 @@ class Snapshot:
             (folder / name).parent.mkdir(parents=True, exist_ok=True)
             files.write_whole(folder / name, data)
         return folder, facts
+
+    def _adapter_file(self) -> tuple[AdapterFacts, bytes]:
+        only, *others = self.tensors
+        version = run_folder.Version(self.version, self.tensors, self.groups if others else {})
+        experiment, group = first(self.events, StartedEvent).experiment, None if others or only == ALL else only
+        return run_folder.adapter_file(self.run, experiment, self.events, version, group)
 
 
 def last_event(after: Event, version: int, status: str, private: dict[str, str]) -> Event:
@@ -97,27 +114,10 @@ def not_stored(run: str, version: int, stored: Collection[int]) -> ConfigError:
 
 
 def find_version(run: str, version: int, client: str | None = None) -> "Path | Snapshot | None":
-    """A version of a run: its adapter file if the run's folder has it, or else from the store; None without a run.
+    """For programs of earlier releases: a version as `model_lookup` finds it on this disk or in the store."""
+    from quorate.orchestrator.storage import model_lookup  # noqa: PLC0415
 
-    run: its name or its folder. client: whose personal model is needed too. Raises ConfigError, BlobError.
-    """
-    folder, here = None, dict[int, Path]()
-    with suppress(ConfigError):
-        folder = run_folder.find_folder(run)
-    if folder:
-        report = run_folder.read_report(folder / run_folder.REPORT)
-        run, here = report.run, {report.best.version: folder / run_folder.BEST} if report.best else {}
-        here[report.version] = folder / run_folder.ADAPTER
-        if version in here:
-            return here[version]
-    stored = StoredRun.find(run)
-    if stored and folder and stored.commits.beginning()[:1] != read_ends(folder)[:1]:
-        stored = None  # another run of this name
-    if stored and (snapshot := stored.snapshot(version, client)):
-        return snapshot
-    if stored or folder:
-        raise not_stored(run, version, {*here, *(stored.versions() if stored else ())})
-    return None
+    return model_lookup.search(model_lookup.Wanted(run, version, client=client), places=[model_lookup.in_store])
 
 
 @dataclass(frozen=True)

@@ -1,1 +1,1 @@
-"""Uses a finished model: `open_model` opens one, and each folder has the work of one command."""
+"""Uses a finished model: `open_model` opens one, and each folder does the work of one command."""

@@ -13,6 +13,7 @@ from quorate.orchestrator.formatting import listed
 from quorate.orchestrator.storage import personal_models, run_folder
 from quorate.orchestrator.storage.commits import Commits
 from quorate.orchestrator.storage.journal import read_journal
+from quorate.orchestrator.storage.model_lookup import Wanted
 from quorate.orchestrator.storage.outages import warn_once
 from quorate.orchestrator.storage.snapshots import is_snapshot
 from quorate.schemas._doubt import Doubt
@@ -35,18 +36,24 @@ from quorate.workers.tensors import Tensors, fingerprint, unpack
 
 MOST_NAMED = 8
 """Most clients that an error message names."""
+CLIENTS = "clients"
+"""The folder of an export that has a folder for each personal model."""
 
 
 def chosen(
     path: Path, group: str | None, client: str | None, plugins: Collection[str] | None = (), site: Path | None = None
 ) -> Adapter:
-    """The adapter at a path (see `run_folder.find_adapter`), for the client or the group if one is named.
+    """For programs of earlier releases: `adapter_for` with a path or the name of a run."""
+    return adapter_for(
+        run_folder.find_adapter(path), Wanted("", client=client, site=site, group=group, plugins=plugins)
+    )
 
-    plugins: those from outside of Quorate that may be loaded; None allows all. site: the site.yaml of the site that
-    keeps the client's personal model, by default the one in the current folder. Raises ConfigError.
-    """
-    adapter = run_folder.read_run_adapter(path)
-    if path.name == run_folder.BEST and has_personal_models(adapter.facts.method.name, plugins):
+
+def adapter_for(file: Path, wanted: Wanted) -> Adapter:
+    """The adapter in a file, or that of the client or the group if one is wanted. Raises ConfigError."""
+    group, client, plugins, site = wanted.group, wanted.client, wanted.plugins, wanted.site
+    adapter = run_folder.checked_adapter(_exported_for(client, file) or file)
+    if file.name == run_folder.BEST and has_personal_models(adapter.facts.method.name, plugins):
         hint = f"run it again with rounds.versions: {adapter.facts.version}"
         raise ConfigError("the clients keep their personal models of the last version only", hint=hint)
     if client is None:
@@ -57,7 +64,20 @@ def chosen(
         if adapter.facts.client != client:
             raise ConfigError(f"this is the personal model of {adapter.facts.client}, not of {client}")
         return adapter
-    folder = run_folder.find_adapter(path).parent
+    return _from_run(adapter, file.parent, client, plugins, site)
+
+
+def _exported_for(client: str | None, file: Path) -> Path | None:
+    """The client's own file in the export that this file belongs to, if it has one."""
+    if client is None or file.name != run_folder.ADAPTER:
+        return None
+    return run_folder.adapter_in(file.parent / CLIENTS / client)
+
+
+def _from_run(
+    adapter: Adapter, folder: Path, client: str, plugins: Collection[str] | None, site: Path | None
+) -> Adapter:
+    """The model of a client, by the journal in the folder of its run."""
     events = read_journal(folder)
     _check_client(adapter, events, client)
     trained = _of_client(adapter, events, client, plugins, site=site, folder=folder)

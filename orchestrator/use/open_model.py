@@ -9,9 +9,10 @@ from tempfile import TemporaryDirectory
 from quorate.infra import settings
 from quorate.orchestrator.storage import run_folder
 from quorate.orchestrator.storage.journal import read_journal
+from quorate.orchestrator.storage.model_lookup import Wanted
 from quorate.orchestrator.use import backbone_copy
-from quorate.orchestrator.use.client_model import chosen, has_personal_models
-from quorate.orchestrator.use.result_lookup import Wanted, find_result
+from quorate.orchestrator.use.client_model import adapter_for, has_personal_models
+from quorate.orchestrator.use.result_lookup import find_result
 from quorate.schemas._reliability import ReportedDoubt
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.evaluations import Evaluations
@@ -24,53 +25,53 @@ from quorate.workers.models._unavailable import WeightsUnavailable
 class Opened:
     """A model that is ready for use.
 
-    adapter: as it is stored. folder: the one with its file; that of a run also has the report, the journal and the
-    split. notes: what its user should know, a line each.
+    adapter: as it is stored. file: the one that was found; in a run's folder, the report, the journal and the split are
+    beside it. wanted: the options that it was opened with. notes: what its user should know, a line each.
     """
 
     classifier: Classifier
     adapter: Adapter
-    folder: Path
+    file: Path
+    wanted: Wanted
     notes: tuple[str, ...]
+
+    @property
+    def name(self) -> str:
+        """Its run and version, and whose model it is."""
+        facts = self.adapter.facts
+        whose = facts.client or facts.group or self.wanted.group
+        return f"{facts.run}@{facts.version}" + (f" ({whose})" if whose else "")
 
 
 @contextmanager
-def open_model(
-    wanted: Wanted, *, group: str | None = None, weights: Path | None = None, plugins: Collection[str] | None = ()
-) -> Iterator[Opened]:
+def open_model(wanted: Wanted) -> Iterator[Opened]:
     """The model, wherever it is: on this disk, among the results that this site has kept, or in the store.
 
     The folder of the last two is deleted at the end of the block; the classifier stays usable. Raises ConfigError.
     """
     with TemporaryDirectory(prefix="quorate-") as parent:
         found = find_result(wanted, Path(parent))
-        path = run_folder.find_best(Path(found.run)) if found.best else Path(found.run)
-        opened = model_at(
-            path,
-            wanted.client,
-            wanted.site,
-            group=group,
-            weights=weights,
-            plugins=plugins,
-            error_rate=wanted.error_rate,
-        )
+        opened = open_file(found.file, wanted)
         yield replace(opened, notes=(found.note, *opened.notes)) if found.note else opened
 
 
-def model_at(
-    path: Path, client: str | None, site: Path | None, *, group: str | None, weights: Path | None,
-    plugins: Collection[str] | None, error_rate: float | None,
-) -> Opened:  # fmt: skip
-    """The model in a file or folder on this disk. The arguments are those of `chosen`. Raises ConfigError."""
-    folder, cache = run_folder.find_adapter(path).parent, settings.read().cache
-    adapter = _with_error_rate(chosen(path, group, client, plugins, site), error_rate, folder)
+def open_file(file: Path, wanted: Wanted) -> Opened:
+    """The model in the adapter file that `find_result` has found. Raises ConfigError."""
+    adapter = _with_error_rate(adapter_for(file, wanted), wanted.error_rate, file.parent)
+    with settings.weights_beside(wanted.site):
+        model = _classifier(adapter, file.parent, wanted)
+    return Opened(model, adapter, file, wanted, tuple(_notes(model, wanted.plugins)))
+
+
+def _classifier(adapter: Adapter, folder: Path, wanted: Wanted) -> Classifier:
+    """With the weights of the run, or else with the copy in the export."""
+    cache = settings.read().cache
     try:
-        model = classifier(with_weights(adapter, weights), cache, plugins)
+        return classifier(with_weights(adapter, wanted.weights), cache, wanted.plugins)
     except WeightsUnavailable:
-        if weights or (on_copy := backbone_copy.on_copy(adapter, folder)) is None:
+        if wanted.weights or (on_copy := backbone_copy.on_copy(adapter, folder)) is None:
             raise
-        model = classifier(on_copy, cache, plugins)
-    return Opened(model, adapter, folder, tuple(_notes(model, plugins)))
+        return classifier(on_copy, cache, wanted.plugins)
 
 
 def _with_error_rate(adapter: Adapter, error_rate: float | None, folder: Path) -> Adapter:

@@ -143,7 +143,7 @@ def test_an_earlier_result_is_loaded_by_name_or_folder() -> None:
         assert (found.predict_proba(image) == first.predict_proba(image)).all()
     with pytest.raises(ConfigError, match="which is not part of Quorate"):
         quorate.load("mine").predict(image)
-    with pytest.raises(ConfigError, match="there is no result of run 'yours' here"):
+    with pytest.raises(ConfigError, match="there is no run, export or adapter file 'yours'"):
         quorate.load("yours")
 
 

@@ -92,7 +92,7 @@ def test_the_command_line_takes_it_too(folder: Path) -> None:
     said = CliRunner().invoke(command, ["run", "mine.yaml", "--set", "start_from=first", "--name", "further"])
     assert said.exit_code == 0 and "starting with version 2 of run first" in said.stderr
     refused = CliRunner().invoke(command, ["check", "mine.yaml", "--set", "start_from=nowhere"])
-    assert "there is no result 'nowhere'" in str(refused.exception)
+    assert "start_from: there is no run, export or adapter file 'nowhere'" in str(refused.exception)
 
 
 def test_owners_with_fewer_classes_go_on_with_those_of_the_model(folder: Path) -> None:

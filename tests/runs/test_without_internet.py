@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 from huggingface_hub import constants
 
+import quorate
 from quorate.infra import settings
 from quorate.schemas.errors import ConfigError
 from quorate.workers.models import _recommended
@@ -142,6 +143,8 @@ def test_the_coordinator_learns_what_a_site_lacks_and_a_copy_mends_it_without_a_
     Path("weights").rename("north/weights")
     said = command("predict", "second", "north/images/flat/green/001.png", "--data", "north/site.yaml")
     assert said.exit_code == 0, said.exception
+    in_python = quorate.load("second", site="north/site.yaml").predict("north/images/flat/green/001.png")
+    assert said.stdout.split()[1] == in_python[0] and settings.read().weights == Path("weights")
 
 
 def test_a_damaged_copy_is_reported_without_the_site_s_paths(hub_cache, tmp_path):

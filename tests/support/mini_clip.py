@@ -1,14 +1,30 @@
-"""A very small ViT that open_clip can build."""
+"""Very small ViTs that open_clip can build."""
 
+import json
 from pathlib import Path
 
 import open_clip
 import pytest
 import torch
+from safetensors.torch import save_file
 
 MINI = """{"embed_dim": 8,
 "vision_cfg": {"image_size": 32, "layers": 1, "width": 32, "head_width": 16, "patch_size": 16},
 "text_cfg": {"context_length": 16, "vocab_size": 49408, "width": 16, "heads": 2, "layers": 1}}"""
+WITH_INNER_BLOCKS = {
+    "embed_dim": 2,
+    "vision_cfg": {"image_size": 32, "layers": 4, "width": 32, "head_width": 16, "patch_size": 8},
+    "text_cfg": {"context_length": 16, "vocab_size": 49408, "width": 8, "heads": 2, "layers": 1},
+}
+
+
+def save_with_inner_blocks(folder: Path) -> None:
+    """Write a new folder with a ViT that is deep enough for `model.inner_blocks`."""
+    folder.mkdir()
+    (folder / "open_clip_config.json").write_text(json.dumps({"model_cfg": WITH_INNER_BLOCKS}))
+    with torch.random.fork_rng():
+        torch.manual_seed(1)
+        save_file(open_clip.CLIP(**WITH_INNER_BLOCKS).state_dict(), folder / "open_clip_model.safetensors")
 
 
 @pytest.fixture(scope="session")

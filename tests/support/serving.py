@@ -15,8 +15,8 @@ from PIL import Image
 from prometheus_client.parser import text_string_to_metric_families
 
 from quorate.orchestrator.storage import run_folder
+from quorate.orchestrator.storage.model_lookup import Wanted
 from quorate.orchestrator.use.open_model import open_model
-from quorate.orchestrator.use.result_lookup import Wanted
 from quorate.orchestrator.use.serving.app import make_app
 from quorate.orchestrator.use.serving.predictor import Predictor
 from quorate.orchestrator.use.serving.server import bound_socket, make_server, url_of
@@ -46,7 +46,7 @@ def run(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 def opened(run: Path) -> Classifier:
-    with open_model(Wanted(str(run)), plugins=[TOY]) as found:
+    with open_model(Wanted(str(run), plugins=[TOY])) as found:
         return found.classifier
 
 

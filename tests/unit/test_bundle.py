@@ -265,7 +265,7 @@ def test_what_cannot_be_exported_leaves_nothing(folder: Path, tmp_path: Path) ->
 @pytest.mark.parametrize("run", ["nobody", "../up", "."])
 def test_a_run_that_is_not_here_is_one_clear_line(run: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
-    with pytest.raises(ConfigError, match="no result of run"):
+    with pytest.raises(ConfigError, match="there is no run, export or adapter file"):
         bundle.export(run, tmp_path / "made")
 
 

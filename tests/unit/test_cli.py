@@ -130,11 +130,11 @@ def test_without_a_command_there_is_help(quorate: Quorate) -> None:
         (["predict", "absent.safetensors"], ["IMAGES"]),
         (
             ["predict", "absent.safetensors", "a.png"],
-            ["cannot read absent.safetensors", "adapter.safetensors or its run"],
+            ["no run, export or adapter file 'absent.safetensors'"],
         ),
         (["predict", "absent.safetensors", "a.png", "--top", "0"], ["--top"]),
         (["predict", "absent.safetensors", "."], ["no image in ."]),
-        (["export", "nobody", "--to", "made"], ["no result of run 'nobody'", "quorate runs"]),
+        (["export", "nobody", "--to", "made"], ["no run, export or adapter file 'nobody'", "quorate runs"]),
         (["export", "nobody"], ["--to"]),
         (["data", "shapes", "out", "--seed", "soon"], ["soon"]),
     ],

@@ -27,18 +27,19 @@ TOLERANCE = 5e-3
 
 
 class _WholeModel(nn.Module):
-    """Preprocessed images -> the probabilities, and then each flag that the model has."""
+    """Preprocessed images -> the probabilities, and then each flag of the model, unless a single output is wanted."""
 
-    def __init__(self, classifier: Classifier) -> None:
+    def __init__(self, classifier: Classifier, *, single_output: bool) -> None:
         super().__init__()
-        self.adapter, self.flags = classifier.module.cpu(), classifier._flags
+        self.adapter, self.flags = classifier.module.cpu(), None if single_output else classifier._flags
         backbone = classifier.features.backbone
         self.encoder = _export.ImageEncoder(backbone, classifier._blocks) if self.adapter.cached else nn.Identity()
 
     def forward(self, images: torch.Tensor) -> tuple[torch.Tensor, ...]:
         x = self.encoder(images)
         probabilities = self.adapter(x)
-        return probabilities, *self.flags(x, probabilities).values()
+        flags = {} if self.flags is None else self.flags(x, probabilities)
+        return probabilities, *flags.values()
 
 
 def require_libraries() -> None:
@@ -47,17 +48,17 @@ def require_libraries() -> None:
         raise ConfigError(f"the ONNX export needs {', '.join(missing)}", hint=f"pip install {' '.join(missing)}")
 
 
-def write(classifier: Classifier, path: Path) -> float:
+def write(classifier: Classifier, path: Path, *, single_output: bool = False) -> float:
     """Write the model from preprocessed images to probabilities and flags. Returns its largest difference from torch.
 
-    Raises ConfigError if it cannot be exported or computes something else; OSError.
+    single_output: leave out the flags. Raises ConfigError if it cannot be exported or computes something else; OSError.
     """
-    backbone, model = classifier.features.backbone, _WholeModel(classifier).eval()
+    backbone, model = classifier.features.backbone, _WholeModel(classifier, single_output=single_output).eval()
     first = "embeddings" if classifier.module.objective == "captions" else "probabilities"
     drawn = (generator.image(0, style, thing, 0) for style, thing in zip(PAINTERS, THINGS, strict=False))
     images = torch.stack([backbone.preprocess(Image.fromarray(pixels)) for pixels in drawn])
     try:
-        _save(model, images[:2], [first, *classifier._flags.names], path)
+        _save(model, images[:2], [first] if single_output else [first, *classifier._flags.names], path)
         difference = _difference(model, images, path)
     except OSError:
         raise

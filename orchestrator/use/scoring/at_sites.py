@@ -1,18 +1,20 @@
 """An evaluation at sites is a run that starts from the model and has no rounds. So all rules of a site apply to it."""
 
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Iterable, Sequence
 from pathlib import Path
 
 from quorate.infra.formats.yaml_files import Document
 from quorate.orchestrator.experiment import loader, starting_model
 from quorate.orchestrator.experiment.privacy_rules import MAX_IN_FLIGHT
 from quorate.orchestrator.reports.confidence_intervals import _grouped_wilson
+from quorate.orchestrator.storage.model_lookup import Wanted
 from quorate.orchestrator.use.scoring.intervals import auc_interval
 from quorate.schemas._scored import Accuracy, Estimate, EvaluationAtSites, ScoresOfClass
 from quorate.schemas.class_scores import ClassScores, Predictions, _totals, _units
 from quorate.schemas.errors import PluginError
 from quorate.schemas.evaluations import Evaluations
 from quorate.schemas.experiment import Experiment
+from quorate.schemas.messages import VISITORS
 from quorate.schemas.names import assigned
 from quorate.schemas.report import Report
 from quorate.schemas.run_records import Event
@@ -22,18 +24,15 @@ ROUNDS = {"versions": 0, "in_flight": MAX_IN_FLIGHT, "quorum": MAX_IN_FLIGHT, "f
 """The deadline is that of the evaluation. A model that changes the image tower encodes all images within it."""
 
 
-def experiment_for(
-    model: str, sites: Sequence[str], *, for_visitors: bool = False, plugins: Collection[str] = (),
-    overrides: Iterable[str] = (),
-) -> Experiment:  # fmt: skip
+def experiment_for(wanted: Wanted, sites: Sequence[str], overrides: Iterable[str] = ()) -> Experiment:
     """The experiment that asks these sites to score a model. It waits for all, and ends with those that take part.
 
-    for_visitors: take the model without inner blocks. overrides: as for `--set`. Raises ConfigError, PluginError.
+    overrides: as for `--set`. Raises ConfigError, PluginError.
     """
-    file = starting_model.find(model, Path.cwd())
+    file = starting_model.lasting_file(wanted)
     facts = starting_model.read(file).facts
     for name in (facts.method.name, facts.backbone.name):  # a name in a file must not import code
-        if ":" in name and name not in plugins:
+        if ":" in name and wanted.plugins is not None and name not in wanted.plugins:
             message = f"the adapter needs {shorten(name)}, which is not part of Quorate"
             raise PluginError(message, hint=f"if you trust it: --plugin {shorten(name)}")
     values = facts.model_dump(mode="json", include={"method", "objective", "seed"}) | {
@@ -43,7 +42,7 @@ def experiment_for(
         "model": {
             "backbone": facts.backbone.model_dump(mode="json"),
             "classes": list(facts.classes) or None,
-            "inner_blocks": facts.inner_blocks and not for_visitors,
+            "inner_blocks": facts.inner_blocks and wanted.group != VISITORS,
         },
         "rounds": dict(ROUNDS),
         "evaluate": {"all_images": True, "alone": False},

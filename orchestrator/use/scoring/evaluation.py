@@ -27,21 +27,6 @@ from quorate.workers.inference.classifier import Classifier, Unreadable
 
 
 @dataclass(frozen=True)
-class Candidate:
-    """A model to score. group: the one that it was opened for, if one was named."""
-
-    opened: Opened
-    group: str | None = None
-
-    @property
-    def name(self) -> str:
-        """Its run and version, and whose model it is."""
-        facts = self.opened.adapter.facts
-        whose = facts.client or facts.group or self.group
-        return f"{facts.run}@{facts.version}" + (f" ({whose})" if whose else "")
-
-
-@dataclass(frozen=True)
 class _Scored:
     """A model with its answers. is_seen: for each image, whether the model has learned from it or from its group."""
 
@@ -51,14 +36,14 @@ class _Scored:
 
 
 def evaluate(
-    models: Sequence[Candidate], source: Path, choices: Choices, by: Sequence[str] = (), site: Path | None = None
+    models: Sequence[Opened], source: Path, choices: Choices, by: Sequence[str] = (), site: Path | None = None
 ) -> Evaluation:
     """The scores of the first model, with those of the second if there are two. Raises ConfigError, DataError.
 
     by: columns to split the scores by. site: the site.yaml whose records tell what was trained on.
     """
-    labelled = read_labelled(source, choices, settings.read().cache, models[0].opened.adapter.facts.classes)
-    classifiers = [_fitting(model.opened.classifier, labelled) for model in models]
+    labelled = read_labelled(source, choices, settings.read().cache, models[0].adapter.facts.classes)
+    classifiers = [_fitting(model.classifier, labelled) for model in models]
     for name in by:
         split_by(name, labelled)  # a wrong name must not wait for the encoding
     labelled, answered = _answered(classifiers, labelled)
@@ -122,10 +107,9 @@ def _flag(values: Sequence[bool | None]) -> Mask | None:
 
 
 def _scored(
-    model: Candidate, answers: Answers, labelled: Labelled, columns: Mapping[str, Mapping[str, list[int]]],
+    opened: Opened, answers: Answers, labelled: Labelled, columns: Mapping[str, Mapping[str, list[int]]],
     site: Path | None,
 ) -> _Scored:  # fmt: skip
-    opened = model.opened
     facts, paths = opened.adapter.facts, list(map(path_text, labelled.images.paths))
     seen, is_seen = None, np.zeros(len(paths), dtype=bool)
     if record := record_of(opened, labelled, site):
@@ -133,7 +117,7 @@ def _scored(
         images, same_group = tuple(compress(paths, same)), tuple(compress(paths, related))
         seen, is_seen = Seen(images=images, same_group=same_group, is_complete=record.is_complete), same | related
     evaluation = Evaluation(
-        model=model.name,
+        model=opened.name,
         sha256=facts.sha256,
         objective="multi_label" if answers.has_several_labels else "single_label",
         scores=scores(answers),

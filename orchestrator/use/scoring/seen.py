@@ -3,8 +3,7 @@
 from pathlib import Path
 
 from quorate.orchestrator.discovery.labelled import Labelled
-from quorate.orchestrator.experiment.starting_model import _split_of
-from quorate.orchestrator.storage.run_folder import ADAPTER
+from quorate.orchestrator.experiment.starting_model import split_of
 from quorate.orchestrator.use.open_model import Opened
 from quorate.schemas.splits import SplitRecord
 from quorate.workers.data.run_split import SiteRecords
@@ -13,7 +12,7 @@ from quorate.workers.governance.site_file import site_here
 
 def record_of(opened: Opened, labelled: Labelled, site_file: Path | None) -> SplitRecord | None:
     """The record in the folder of the model's run, or else that of the site here. Raises ConfigError."""
-    if record := _split_of(opened.adapter, opened.folder / ADAPTER):
+    if record := split_of(opened.adapter, opened.file):
         return record
     site = labelled.site or site_here(site_file)
     return SiteRecords(site.private).read(opened.adapter.facts.run) if site else None
