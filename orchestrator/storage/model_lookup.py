@@ -131,7 +131,10 @@ def _identity(model: Path | Snapshot, group: str | None) -> object:
 def _of_run(wanted: Wanted, places: Sequence[Place]) -> Path | Snapshot | None:
     if file := adapter_in(FOLDER / wanted.run):
         return _version_at(file, wanted)
-    return next(filter(None, (place(wanted) for place in places)), None)
+    for place in places:
+        if found := place(wanted):
+            return found
+    return None
 
 
 def _version_at(file: Path, wanted: Wanted) -> Path | Snapshot:

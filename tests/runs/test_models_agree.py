@@ -57,7 +57,7 @@ MODELS = {
     ],
     "best": [Name("joint", {"best": True}), *map(Name, ("joint@best", "runs/joint/best.safetensors"))],
     "earlier": [Name("joint", {"version": 10}), Name("joint@10"), Name("runs/joint@10")],
-    "visitors": [Name("joint", {"group": "visitors"}), Name("exported", {"group": "visitors"}), Name("exported/visitors")],
+    "visitors": [*(Name(name, {"group": "visitors"}) for name in ("joint", "exported")), Name("exported/visitors")],
     "adapted": [Name("joint", {"client": "flat-0"})],
     "personal": [Name("alone", {"client": "flat-0"}), Name("each", {"client": "flat-0"}), Name("each/clients/flat-0")],
     "group": [Name("mixed", {"group": "heads"}), Name("mixed", {"client": "noisy-0"})],
