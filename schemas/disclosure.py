@@ -1,13 +1,26 @@
 """The list of everything that leaves a site. The model card, `quorate check` and docs/privacy.md show it.
 
-tests/runs/test_disclosure.py fails if a message has a field or a metric that is not listed here.
+A site enforces the same list: its gate keeps only those fields of a message that the run and the policy allow here.
+tests/runs/test_disclosure.py fails if a message has a field or a metric that is not listed.
 """
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Set
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, TypeVar
 
+from pydantic import BaseModel
+
+from quorate.schemas.messages import ClientResult
+from quorate.schemas.policy import Policy
 from quorate.schemas.privacy import keeps_scores
+
+Model = TypeVar("Model", bound=BaseModel)
+
+Listed = Set[tuple[str, str]]
+"""Fields, each with the name of its class, and keys, each with the name of its dictionary."""
+
+KEYED = ("metrics", "comparisons")
+"""The dictionaries whose keys say what a value means, and must be listed like fields."""
 
 ExperimentJson = Mapping[str, Any]
 """An experiment as a journal of any release has it."""
@@ -17,14 +30,15 @@ ExperimentJson = Mapping[str, Any]
 class Disclosure:
     """One kind of information that leaves a site.
 
-    fields: those that carry it, separated by spaces, by the name of their class or under `metrics`.
-    when: in words, if not always. is_sent: whether an experiment may ask for it.
+    fields: those that carry it, separated by spaces, by the name of their class or under one of KEYED.
+    when: in words, if not always. is_sent: whether an experiment may ask for it. is_allowed: whether a policy agrees.
     """
 
     what: str
     fields: Mapping[str, str]
     when: str = ""
     is_sent: Callable[[ExperimentJson], object] = lambda _: True
+    is_allowed: Callable[[Policy], bool] = lambda _: True
 
     def __str__(self) -> str:
         return f"{self.what} ({self.when})" if self.when else self.what
@@ -34,6 +48,78 @@ def _counts_validation(experiment: ExperimentJson) -> bool:
     evaluate = experiment.get("evaluate", {})
     return bool(evaluate.get("thresholds") or evaluate.get("score", "accuracy") != "accuracy")
 
+
+def _is_unprotected(experiment: ExperimentJson) -> bool:
+    return not (experiment.get("privacy") or experiment.get("secure_aggregation"))
+
+
+def _sends_scores(experiment: ExperimentJson) -> bool:
+    return not keeps_scores(experiment)
+
+
+def _sends_per_class(experiment: ExperimentJson) -> bool:
+    return bool(experiment.get("evaluate", {}).get("per_class", True)) and _sends_scores(experiment)
+
+
+_WITH_SCORES = "unless `privacy.unit` is image or group"
+
+TRAINING = Disclosure(
+    "the loss and other figures of each client's training",
+    {"metrics": "loss personal_loss reconstruction rate density usage"},
+    when="unless the run has `privacy` or `secure_aggregation`",
+    is_sent=_is_unprotected,
+)
+COMPARISONS = Disclosure(
+    "how the model compares with a client's own, those of others and an earlier one",
+    {
+        "ClientResult": "baselines comparisons",
+        "comparisons": "own_images other_owners personal earlier",
+        "Paired": "before after variance cubes images models",
+        "Baselines": "zero_shot alone joint personal variance",
+    },
+    when=_WITH_SCORES,
+    is_sent=_sends_scores,
+)
+RARE = Disclosure(
+    "how many test images its rare classes have, and their accuracy",
+    {"metrics": "tail tail_zero_shot tail_examples"},
+    when=_WITH_SCORES,
+    is_sent=_sends_scores,
+    is_allowed=lambda policy: policy.per_class,
+)
+NEAR_COPIES = Disclosure(
+    "how many test images have a near copy in training, and the others' accuracy",
+    {"metrics": "copies_searched near_copies accuracy_without_copies"},
+    when=_WITH_SCORES,
+    is_sent=_sends_scores,
+)
+MATRICES = Disclosure(
+    "confusion matrices, scores per class, and so about how many images of each class a client has, also for training",
+    {
+        "ClientResult": "predictions zero_shot_predictions personal_predictions",
+        "Predictions": "cells auc images labels retrieval grouped_pairs",
+        "LabelCounts": "images taken right average_precision",
+        "Retrieval": "image_to_text_1 image_to_text_5 text_to_image_1 text_to_image_5",
+        "Baselines": "commonest",
+    },
+    when="with `evaluate.per_class`",
+    is_sent=_sends_per_class,
+    is_allowed=lambda policy: policy.per_class,
+)
+DOUBT = Disclosure(
+    "for calibration and flags: how confident and how often right the model is on the validation and the test "
+    "images, and histograms of their distances from the training images and, with `evaluate.error_rate`, of how "
+    "clear the right and the wrong answers are",
+    {
+        "ClientResult": "doubt margins",
+        "PooledDoubt": "validation test distances test_distances certifying",
+        "Confidence": "images right sums",
+        "Margins": "right wrong",
+    },
+    when="with `evaluate.per_class`, and never with `privacy` or a `min_count`",
+    is_sent=lambda experiment: _sends_per_class(experiment) and not experiment.get("privacy"),
+    is_allowed=lambda policy: policy.allows_all_counts,
+)
 
 DISCLOSURES = (
     Disclosure(
@@ -60,58 +146,36 @@ DISCLOSURES = (
         "updates, which the method computes from the images and their labels",
         {"ClientResult": "update payload_bytes", "BlobRef": "key sha256 size"},
     ),
+    TRAINING,
     Disclosure(
-        "the loss and other figures of each client's training",
-        {"Label": "metrics", "metrics": "loss personal_loss reconstruction rate density usage"},
-        when="unless the run has `privacy` or `secure_aggregation`",
-        is_sent=lambda experiment: not (experiment.get("privacy") or experiment.get("secure_aggregation")),
+        "each client's exact accuracies, and about how many patients or other groups its test images are of",
+        {"metrics": "accuracy validation zero_shot examples grouped_pairs"},
+        when=f"{_WITH_SCORES}, which also rules out all matrices and histograms",
+        is_sent=_sends_scores,
     ),
+    COMPARISONS,
+    RARE,
+    NEAR_COPIES,
+    MATRICES,
     Disclosure(
-        "each client's exact accuracies, also of models of its own, how many test images its rare classes have, how "
-        "many have a near copy in training, and about how many patients or other groups its test images are of",
+        "balanced accuracies, changes per class, and histograms of scores, which in a small set show each test image's",
         {
-            "ClientResult": "metrics baselines comparisons",
-            "Paired": "before after variance cubes images models",
-            "Baselines": "zero_shot alone joint personal variance",
-            "metrics": "accuracy validation zero_shot examples tail tail_zero_shot tail_examples grouped_pairs "
-            "copies_searched near_copies accuracy_without_copies",
-        },
-        when="unless `privacy.unit` is image or group, which also rules out all matrices and histograms",
-        is_sent=lambda experiment: not keeps_scores(experiment),
-    ),
-    Disclosure(
-        "confusion matrices, scores per class, balanced accuracies and histograms of the test images' scores; they "
-        "show about how many images of each class a client has, also for training, and in a small set the score of "
-        "each image",
-        {
-            "ClientResult": "predictions zero_shot_predictions personal_predictions class_changes",
-            "Predictions": "cells auc images labels retrieval histograms grouped_pairs",
-            "LabelCounts": "images taken right average_precision",
-            "Retrieval": "image_to_text_1 image_to_text_5 text_to_image_1 text_to_image_5",
+            "ClientResult": "class_changes",
+            "comparisons": "equal_classes",
+            "Predictions": "histograms",
             "Histogram": "own others",
-            "Baselines": "commonest",
         },
-        when="with `evaluate.per_class`",
-        is_sent=lambda e: e.get("evaluate", {}).get("per_class", True) and not keeps_scores(e),
+        when="with `evaluate.per_class`, and never with a `min_count`",
+        is_sent=_sends_per_class,
+        is_allowed=lambda policy: policy.allows_all_counts,
     ),
-    Disclosure(
-        "for calibration and flags: how confident and how often right the model is on the validation and the test "
-        "images, and histograms of their distances from the training images and, with `evaluate.error_rate`, of how "
-        "clear the right and the wrong answers are",
-        {
-            "ClientResult": "doubt margins",
-            "PooledDoubt": "validation test distances test_distances certifying",
-            "Confidence": "images right sums",
-            "Margins": "right wrong",
-        },
-        when="with `evaluate.per_class`, and never with `privacy` or a `min_count`",
-        is_sent=lambda e: e.get("evaluate", {}).get("per_class", True) and not e.get("privacy"),
-    ),
+    DOUBT,
     Disclosure(
         "confusion matrices and histograms of the validation images, which show the numbers per class too",
         {"ClientResult": "validation_predictions"},
         when="with `evaluate.thresholds`, or an `evaluate.score` other than accuracy",
-        is_sent=lambda experiment: _counts_validation(experiment) and not keeps_scores(experiment),
+        is_sent=lambda experiment: _counts_validation(experiment) and _sends_scores(experiment),
+        is_allowed=lambda policy: policy.allows_all_counts,
     ),
     Disclosure(
         "two linear models of one client's training and validation images, without mask or noise, for the coordinator "
@@ -119,11 +183,12 @@ DISCLOSURES = (
         "used",
         {"ClientResult": "own_model"},
         when="only with `share_own_model: true` in the site's policy, and never with `privacy` or `secure_aggregation`",
-        is_sent=lambda experiment: not (experiment.get("privacy") or experiment.get("secure_aggregation")),
+        is_sent=_is_unprotected,
+        is_allowed=lambda policy: policy.share_own_model,
     ),
     Disclosure(
         "a random id and the size of each private state, and whether it was lost",
-        {"ClientResult": "private", "Label": "private", "metrics": "private_lost"},
+        {"ClientResult": "private metrics", "Label": "private metrics", "metrics": "private_lost"},
     ),
     Disclosure(
         "the number of its files, and digests of them, of its host's name and of its data settings under a secret "
@@ -157,10 +222,47 @@ POOL_ONLY = {
 }
 """Fields that only a simulation fills."""
 
+WITHOUT_SCORES = {"ClientResult": "client private failed unreadable", "BlobRef": "key sha256 size"}
+"""All that a site says of an evaluation with privacy per image or group, which must protect the test images too."""
 
-def disclosures(experiment: ExperimentJson) -> list[Disclosure]:
-    """What may leave a site in a run of this experiment."""
-    return [item for item in DISCLOSURES if item.is_sent(experiment)]
+MOST_REVEALING: ExperimentJson = {"start_from": True, "evaluate": {"thresholds": True}}
+"""An experiment that asks for everything."""
+
+
+def disclosures(experiment: ExperimentJson, policy: Policy | None = None) -> list[Disclosure]:
+    """What may leave in a run of this experiment: a site with this policy, or else any site."""
+    return [item for item in DISCLOSURES if item.is_sent(experiment) and (policy is None or item.is_allowed(policy))]
+
+
+def listed(groups: Iterable[Mapping[str, str]]) -> Listed:
+    """All that these groups name. Each has the form of `Disclosure.fields`."""
+    return {(kind, name) for group in groups for kind, names in group.items() for name in names.split()}
+
+
+def listed_part(model: Model, allowed: Listed) -> Model:
+    """The model with only the allowed fields and keys, at any depth.
+
+    Other fields get their defaults. One without a default is missing, so the receiver refuses the message.
+    """
+    kind = type(model)
+    kept = {name: _listed_value(name, value, allowed) for name, value in model if (kind.__name__, name) in allowed}
+    return kind.model_construct(**kept)
+
+
+def _listed_value(field: str, value: Any, allowed: Listed) -> Any:
+    if isinstance(value, BaseModel):
+        return listed_part(value, allowed)
+    if isinstance(value, dict):
+        keys = [key for key in value if field not in KEYED or (field, key) in allowed]
+        return {key: _listed_value(field, value[key], allowed) for key in keys}
+    if isinstance(value, tuple | list):
+        return type(value)(_listed_value(field, part, allowed) for part in value)
+    return value
+
+
+def without_scores(result: ClientResult) -> ClientResult:
+    """The part of an evaluation that WITHOUT_SCORES lists."""
+    return listed_part(result, listed([WITHOUT_SCORES]))
 
 
 def markdown_table() -> str:

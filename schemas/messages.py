@@ -217,9 +217,6 @@ class ClientResult(Frozen):
     doubt: PooledDoubt | None = Field(default=None, exclude_if=operator.not_)
     margins: Margins | None = Field(default=None, exclude_if=operator.not_)
 
-    def _without_doubt(self) -> "ClientResult":
-        return self.model_copy(update={"doubt": None, "margins": None}) if self.doubt or self.margins else self
-
 
 class Manifest(Frozen):
     """The result of a finished task.

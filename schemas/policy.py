@@ -47,6 +47,11 @@ class Policy(Frozen):
         fields = type(self).model_fields
         return {key: value for key, value in serialise(self).items() if value != fields[key].default}
 
+    @property
+    def allows_all_counts(self) -> bool:
+        """Whether any count may leave, however small it is, and also by class."""
+        return self.per_class and self.min_count == 1
+
     def is_too_few(self, count: float) -> bool:
         """Whether a number of images is too small to be reported. Zero is not."""
         return 0 < count < self.min_count

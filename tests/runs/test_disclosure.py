@@ -19,6 +19,7 @@ from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.experiment.privacy_rules import privacy_warnings
 from quorate.orchestrator.export import model_card
 from quorate.orchestrator.privacy.budget import Budget
+from quorate.schemas._paired import Asked
 from quorate.schemas.base import Choice
 from quorate.schemas.disclosure import DISCLOSURES, POOL_ONLY, disclosures, markdown_table
 from quorate.schemas.experiment import Data, SiteData
@@ -28,6 +29,7 @@ from quorate.workers.celery_worker import default_node
 from quorate.workers.execution.failures import public_message
 from quorate.workers.execution.private_state import PrivateFiles
 from quorate.workers.execution.site import Claim, Site, claimed, site_secret
+from quorate.workers.governance.kept_results import KeptResults
 from quorate.workers.pipeline import Label
 from quorate.workers.plugins import load, names
 from tests.support.card_data import DESCRIBED, SPLIT, event, told
@@ -73,7 +75,8 @@ def site(tmp_path: Path) -> Site:
 def test_the_list_has_exactly_the_fields_of_all_messages() -> None:
     declared = listed(POOL_ONLY, *(item.fields for item in DISCLOSURES))
     messages = Manifest | TaskFailure | Description | Label | Claim
-    assert set(possible(messages)) == {field for field in declared if field[0] != "metrics"}
+    questions = {("comparisons", asked) for asked in get_args(Asked)}
+    assert set(possible(messages)) | questions == {field for field in declared if field[0] != "metrics"}
 
 
 @pytest.mark.parametrize("name", names("quorate.workers.methods"))
@@ -94,6 +97,13 @@ def test_a_site_sends_only_what_is_listed_for_the_experiment(tmp_path: Path, sit
     sent = set(filled((Description.model_validate_json(text), trained, evaluated)))
     assert sent <= listed(*(item.fields for item in disclosures(changes)))
     assert (("Predictions", "cells") in sent) == per_class and b"case-47" not in text
+
+
+def test_the_list_has_the_metrics_of_an_evaluation(tmp_path: Path, site: Site) -> None:
+    bench = Bench(tmp_path, site=site, rounds={"versions": 0})
+    sent = bench.do(bench.office.task("evaluate", "e", ["north"], model=bench.model())).results
+    (kept,) = KeptResults(site.data.private).read("toy", 0).values()
+    assert sent == kept.results
 
 
 def test_the_documentation_has_the_list() -> None:

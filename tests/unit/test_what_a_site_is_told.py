@@ -61,10 +61,10 @@ def test_a_site_is_not_warned_of_what_cannot_happen(tmp_path):
 @pytest.mark.parametrize(
     ("policy", "expected"),
     [
-        ({"share_own_model": True}, "loss accuracies matrices calibration validation own"),
-        ({}, "loss accuracies matrices calibration validation"),
-        ({"masks": True}, "accuracies matrices calibration validation"),
-        ({"min_count": 2}, "loss accuracies matrices"),
+        ({"share_own_model": True}, "loss accuracies rare matrices histograms calibration validation own"),
+        ({}, "loss accuracies rare matrices histograms calibration validation"),
+        ({"masks": True}, "accuracies rare matrices histograms calibration validation"),
+        ({"min_count": 2}, "loss accuracies rare matrices"),
         ({"per_class": False}, "loss accuracies"),
         ({"epsilon": 3}, ""),
         ({"epsilon": 3, "per_class": False}, ""),
@@ -74,7 +74,9 @@ def test_check_lists_only_what_the_policy_lets_leave(tmp_path, policy, expected)
     beginnings = {
         "loss": "the loss",
         "accuracies": "each client's exact accuracies",
+        "rare": "how many test images its rare classes",
         "matrices": "confusion matrices, scores",
+        "histograms": "balanced accuracies",
         "calibration": "for calibration",
         "validation": "confusion matrices and histograms",
         "own": "two linear models",

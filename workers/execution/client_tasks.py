@@ -16,6 +16,7 @@ import structlog
 import torch
 from torch import nn
 
+from quorate.schemas.disclosure import DOUBT
 from quorate.schemas.errors import BlobCorrupt, BlobMissing, CodecError, ConfigError, DataError, Refused
 from quorate.schemas.messages import _EARLIER, ClientResult, ClientSlot, Task
 from quorate.schemas.privacy import Enrolment
@@ -50,7 +51,7 @@ from quorate.workers.pipeline import (
 from quorate.workers.plugins import load
 from quorate.workers.privacy.answers import Answers
 from quorate.workers.privacy.protected_update import Protect
-from quorate.workers.privacy.units import training_groups, training_hash, without_scores
+from quorate.workers.privacy.units import training_groups, training_hash
 from quorate.workers.readout import Cosine
 from quorate.workers.setting import Setting
 from quorate.workers.tensors import Tensors, generator, on_device, unpack
@@ -73,7 +74,6 @@ class ClientTask:
     """One `train` or `evaluate` task, with all that its clients share.
 
     setting, incoming: on the device of the task. The clients' examples go there too, and updates come back to the CPU.
-    keep: gets the results of an evaluation before the scores that must not leave the site are removed.
     """
 
     task: Task
@@ -83,7 +83,6 @@ class ClientTask:
     resources: Resources
     private: PrivateStore
     blobs: BlobClient
-    keep: Callable[[Sequence[ClientResult]], None] = lambda _: None
 
     def encode(self) -> int:
         """Encode the images of all clients that have a use for features. Returns how many were encoded."""
@@ -121,7 +120,7 @@ class ClientTask:
             yield from (result for batch in batches for result in self._train(batch, self._upload))
 
     def evaluate(self) -> Iterator[ClientResult]:
-        """The results of all clients, in order. Raises store errors and faults of this machine."""
+        """The results of all clients, in order, with all scores. Raises store errors and faults of this machine."""
         results, clients = dict[str, ClientResult](), dict[str, Evaluation]()
         evaluated = dict[str, Evaluation]()
         for slot in self.task.clients:
@@ -140,15 +139,12 @@ class ClientTask:
         with one_thread():
             if first := next(iter(clients), None):
                 results[first] = pooled(results[first], list(clients.values()), self.setting.experiment.evaluate)
-            if self.method._is_calibrated(self.setting.experiment.objective):
+            if self._measures_doubt:
                 results |= with_doubt(results, clients, self._owners, self.setting.experiment)
             self._compare(clients, results)
             if self._may_be_last:
                 CopySearch.of(self.task, self.setting, self.resources).add_to(results, evaluated)
-        self.keep(list(results.values()))
-        if self.setting.experiment.privacy or not self.setting.experiment.evaluate.per_class:
-            results = {client: result._without_doubt() for client, result in results.items()}
-        yield from map(without_scores, results.values()) if self._protects_units else results.values()
+        yield from results.values()
 
     @one_thread()  # if other processes are busy, two threads that wait for each other take ten times as long as one
     def _train(self, slots: Sequence[ClientSlot], finish: Callable[[Ready, Update], T]) -> list[T | ClientResult]:
@@ -320,6 +316,13 @@ class ClientTask:
     def _measures_zero_shot(self) -> bool:
         """At the start, and again at the end for sites that have joined in between."""
         return self.task.base == 0 or self._may_be_last
+
+    @property
+    def _measures_doubt(self) -> bool:
+        """A site calibrates its own copy of the model in any run. The pool measures only what a site would send."""
+        experiment = self.setting.experiment
+        is_used = self.resources.site or DOUBT.is_sent(experiment.model_dump(mode="json"))
+        return bool(is_used) and self.method._is_calibrated(experiment.objective)
 
     @property
     def device(self) -> torch.device:

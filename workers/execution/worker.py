@@ -55,7 +55,7 @@ from quorate.workers.execution.site import Site, shared_domains
 from quorate.workers.execution.site_result import keep_result, split_of
 from quorate.workers.governance.black_box_queries import queries_announced_to
 from quorate.workers.governance.gate import Gate
-from quorate.workers.governance.withheld_scores import allowed_part
+from quorate.workers.governance.withheld_scores import Message
 from quorate.workers.method import Merged, Method, State
 from quorate.workers.pipeline import Codec, expected_size, open_update, write_state
 from quorate.workers.plugins import load
@@ -74,7 +74,6 @@ class TaskOutput:
     """What a task produced, for each client and as a whole.
 
     encodes: images encoded besides those of the clients. device: where it trained, evaluated or merged.
-    exact: the results of an evaluation with all their scores, which may not leave a site.
     image_variant: that of the backbone whose features the clients used.
     """
 
@@ -82,7 +81,6 @@ class TaskOutput:
     outputs: dict[str, BlobRef] = field(default_factory=dict)
     encodes: int = 0
     device: torch.device = device.CPU
-    exact: tuple[ClientResult, ...] = ()
     image_variant: str = ""
 
     @property
@@ -148,7 +146,7 @@ class Worker:
         with contextlib.suppress(ValidationError, StoreError):
             address = Address.model_validate_json(text)
             failure = TaskFailure(**address.model_dump(), code="client", message=str(reason))
-            self.stream.append(address.run, "failure", to_loop(failure))
+            self.stream.append(address.run, "failure", to_loop(self._allowed(failure)))
 
     def _pause(self, task: Task | TaskReference, started: float) -> None:
         """Take no tasks for a while, so that workers with a faster connection get the one that failed here.
@@ -174,17 +172,20 @@ class Worker:
         except Exception as e:  # whatever a plugin or a library raises fails this task, not the worker
             if self.files and type(e) in (BlobError, StoreError):
                 raise
-            return "failure", to_loop(self._failure(message, e, sender), sender)
+            return "failure", to_loop(self._allowed(self._failure(message, e, sender)), sender)
         seconds = time.monotonic() - started
         manifest = Manifest(
             run=task.run, task_id=task.task_id, attempt=task.attempt, worker=self.name, results=output.results,
             outputs=output.outputs, encodes=output.encodes + sum(r.encodes for r in output.results), seconds=seconds,
             device=output.device_name,
         )  # fmt: skip
-        body = to_loop(manifest, sender)
+        body = to_loop(self._allowed(manifest), sender)
         sent = self._gate.summary(body) if self._gate else {}
         log.info("task done", kind=task.kind, clients=len(task.clients), seconds=round(seconds, 3), **sent)
         return "manifest", body
+
+    def _allowed(self, message: Message) -> Message:
+        return self._gate.allowed_part(message) if self._gate else message
 
     def _failure(self, task: Task | TaskReference, cause: Exception, sender: str | None) -> TaskFailure:
         error = cause
@@ -207,10 +208,9 @@ class Worker:
             return self._refine(task, setting, method)
         run = self._by_variant if method.traits.mixed else self._clients
         output = run(task, setting, method) if task.clients else TaskOutput()  # such a task only brings the model
-        if self.site is None or task.kind == "train":
-            return output
-        keep_result(task, self._resources, output.exact)
-        return replace(output, results=tuple(allowed_part(result, self.site.data.policy) for result in output.results))
+        if task.kind == "evaluate":
+            keep_result(task, self._resources, output.results)
+        return output
 
     def _by_variant(self, task: Task, setting: Setting, method: Method) -> TaskOutput:
         """Train or evaluate clients whose models take different inputs."""
@@ -226,24 +226,21 @@ class Worker:
             parts.append(self._clients(task.model_copy(update={"clients": tuple(own)}), its_setting, variant))
         results = {result.client: result for part in parts for result in part.results}
         in_order = tuple(results[slot.client] for slot in task.clients)
-        exact = tuple(result for part in parts for result in part.exact)
-        return replace(parts[0], results=in_order, encodes=sum(part.encodes for part in parts), exact=exact)
+        return replace(parts[0], results=in_order, encodes=sum(part.encodes for part in parts))
 
     def _clients(self, task: Task, setting: Setting, method: Method) -> TaskOutput:
         """Train or evaluate the clients of a task."""
         model = self._resources.model(task.inputs["model"])
         together = len(task.clients) if task.kind == "train" and method.trains_together else 1
         chosen = self._device(setting, method, together * size(model))
-        exact: list[ClientResult] = []
         clients = ClientTask(
-            task, setting.to(chosen), method, on_device(model, chosen), self._resources, self._private, self._blobs,
-            keep=exact.extend,
-        )  # fmt: skip
+            task, setting.to(chosen), method, on_device(model, chosen), self._resources, self._private, self._blobs
+        )
         encodes = clients.encode()
         with returning_freed_memory(clients.most_copied()):
             results = tuple(clients.train() if task.kind == "train" else clients.evaluate())
         variant = self._resources.features(setting.experiment.model.backbone).backbone.image_variant
-        return TaskOutput(results=results, encodes=encodes, device=chosen, exact=tuple(exact), image_variant=variant)
+        return TaskOutput(results=results, encodes=encodes, device=chosen, image_variant=variant)
 
     def _device(self, setting: Setting, method: Method, parameters: int) -> torch.device:
         """Where a task works that trains so many bytes of parameters at the same time."""
@@ -303,7 +300,7 @@ class Worker:
             stacks=not self.site and experiment.rounds.clients_per_task > 1 and _is_since(sender, 7),
             flags=_is_since(sender, 9),
         )
-        uploaded, _ = self._blobs.upload(task.outputs["description"], canonical(description))
+        uploaded, _ = self._blobs.upload(task.outputs["description"], canonical(self._allowed(description)))
         return TaskOutput(outputs={"description": uploaded})
 
     def _init(self, task: Task, setting: Setting, method: Method) -> TaskOutput:

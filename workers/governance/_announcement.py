@@ -20,7 +20,7 @@ def is_announcing(policy: Policy) -> bool:
     With a `min_count`, a site refuses some runs so as not to show a small class. An empty list allows no run at all.
     """
     allows_runs = () not in (policy.methods, policy.backbones)
-    return allows_runs and policy.per_class and policy.min_count == 1 and not policy.approve
+    return allows_runs and policy.allows_all_counts and not policy.approve
 
 
 def announce_classes(url: str, name: str, site: SiteData, classes: Sequence[str]) -> None:

@@ -2,7 +2,7 @@
 
 from collections.abc import Collection, Iterator
 
-from quorate.schemas.disclosure import Disclosure, disclosures
+from quorate.schemas.disclosure import MOST_REVEALING, Disclosure, disclosures
 from quorate.schemas.experiment import SiteData
 from quorate.schemas.policy import Policy
 
@@ -19,19 +19,11 @@ docs/inner-blocks.md has the whole table.
 def may_leave(site: SiteData) -> list[Disclosure]:
     """What leaves in the most revealing run that the site works for, without what it withholds there."""
     policy = site.policy
-    has_all_counts = policy.per_class and policy.min_count == 1
-    most_revealing = {
-        "start_from": True,
-        "evaluate": {"per_class": policy.per_class, "thresholds": has_all_counts},
+    required = {
         "privacy": {"unit": policy.unit} if policy.epsilon else None,
         "secure_aggregation": policy.masks or site.key_holder,
     }
-    is_allowed = {"doubt": has_all_counts, "own_model": policy.share_own_model}
-    return [
-        item
-        for item in disclosures(most_revealing)
-        if all(is_allowed.get(field, True) for field in item.fields.get("ClientResult", "").split())
-    ]
+    return disclosures({**MOST_REVEALING, **required}, policy)
 
 
 def of_policy(policy: Policy, counts: Collection[int]) -> Iterator[str]:

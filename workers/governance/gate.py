@@ -1,6 +1,7 @@
 """The one way out of a site: checks each task against the policy, and records everything before it leaves.
 
-A site's worker uploads only through `Gate.upload` and reports only through `Gate.append`.
+A site's worker uploads only through `Gate.upload` and reports only through `Gate.append`. It passes each message
+through `Gate.allowed_part` first.
 """
 
 import json
@@ -19,6 +20,7 @@ from quorate.schemas.site_records import Sent, SentRecord
 from quorate.workers.governance import refusals
 from quorate.workers.governance.approvals import SHOWN, Approvals, experiment_hash
 from quorate.workers.governance.ledger import Ledger
+from quorate.workers.governance.withheld_scores import Message, allowed_message
 
 if TYPE_CHECKING:
     from quorate.workers.data.owners import Owner
@@ -67,6 +69,11 @@ class Gate:
         privacy = self._experiment.privacy  # with noise per unit, only a refusal would show that a class is small
         is_hidden = bool(self._experiment.secure_aggregation or (privacy and privacy.is_per_unit))
         refusals.raise_first(refusals.of_counts(self.site.policy, owners, masked=is_hidden))
+
+    def allowed_part(self, message: Message) -> Message:
+        """The part of a message about the current task that may leave."""
+        experiment = self._admitted.model_dump(mode="json") if self._admitted else {}
+        return allowed_message(message, self.site.policy, experiment, is_training=self._facts.get("kind") == "train")
 
     def upload(self, key: str, data: bytes) -> None:
         """Record a blob that is about to be uploaded. The first update of a run takes its epsilon. Raises Refused."""

@@ -52,7 +52,7 @@ def of_task(site: SiteData, task: Task, experiment: Experiment) -> Iterator[Refu
         yield from _of_enrolment(site.key_holder, task, experiment)
     if policy.epsilon:
         yield from _of_privacy(site, experiment)
-    if experiment.evaluate.counts_validation and (policy.min_count > 1 or not policy.per_class):
+    if experiment.evaluate.counts_validation and not policy.allows_all_counts:
         hint = "leave out evaluate.score and evaluate.thresholds"
         yield Refused("this site's policy does not let counts per class choose the result", hint=hint)
 

@@ -1,55 +1,89 @@
-"""Takes the scores out of an evaluation that a site's policy does not let leave.
+"""Reduces a site's messages to what `schemas/disclosure.py` lists for the run and the policy.
 
-Nothing is rounded, and no single cell is left out: the other figures would then be wrong, or would give it away.
+A row of that list also stays at the site if it would show a count below `min_count`. Nothing is rounded, and no single
+cell is left out: the other figures would then be wrong, or would give it away.
 """
 
 from collections.abc import Iterator
-from typing import Any
+from typing import TypeVar
 
-from quorate.schemas._trust import FOUND, NEAR_COPY_METRICS, SEARCHED
+from quorate.schemas import disclosure
+from quorate.schemas._trust import FOUND, SEARCHED
 from quorate.schemas.class_scores import Predictions, _by_number, _units
-from quorate.schemas.messages import ClientResult
+from quorate.schemas.disclosure import MOST_REVEALING, Disclosure, ExperimentJson, Listed, listed, listed_part
+from quorate.schemas.messages import ClientResult, Description, Manifest, TaskFailure
 from quorate.schemas.policy import Policy
+from quorate.schemas.privacy import keeps_scores
+
+Message = TypeVar("Message", Description, Manifest, TaskFailure)
 
 PER_CLASS = ("predictions", "zero_shot_predictions", "personal_predictions", "validation_predictions")
-RARE_CLASSES = ("tail", "tail_zero_shot", "tail_examples")
+RARE_CLASSES = tuple(disclosure.RARE.fields["metrics"].split())
 WITHHELD = "per_class_withheld"
 """The metric that tells the run whose images its scores per class do not cover."""
 
 
-def allowed_part(result: ClientResult, policy: Policy) -> ClientResult:
-    """The result of an evaluation as it may leave."""
-    if policy.per_class and policy.min_count == 1:
-        return result
-    result = result._without_doubt()  # its histograms have bins with a single image
-    counted: dict[str, Predictions] = {name: found for name in PER_CLASS if (found := getattr(result, name))}
-    metrics, rare = dict(result.metrics), result.metrics.get("tail_examples", 0)
-    if not policy.per_class or any(map(policy.is_too_few, (rare, metrics.get("examples", 0) - rare))):
-        metrics = {name: value for name, value in metrics.items() if name not in RARE_CLASSES}
-    if any(map(policy.is_too_few, (metrics.get(FOUND, 0), metrics.get(SEARCHED, 0) - metrics.get(FOUND, 0)))):
-        metrics = {name: value for name, value in metrics.items() if name not in NEAR_COPY_METRICS}
-    changes: dict[str, Any] = {name: found.model_copy(update={"histograms": {}}) for name, found in counted.items()}
-    has_small_cell = any(policy.is_too_few(count) for found in counted.values() for count in _cells(found))
-    if counted and (has_small_cell or not policy.per_class):
-        baselines = result.baselines and result.baselines.model_copy(update={"commonest": None})
-        changes = dict.fromkeys(counted) | {"baselines": baselines}
-        metrics[WITHHELD] = 1.0
-    return _with_allowed_comparisons(result.model_copy(update=changes | {"metrics": metrics}), policy)
+def allowed_message(message: Message, policy: Policy, experiment: ExperimentJson, *, is_training: bool) -> Message:
+    """The message as it may leave. is_training: it is about a task of that kind."""
+    allowed = listed(row.fields for row in disclosure.disclosures(experiment, policy))
+    if not isinstance(message, Manifest):
+        return listed_part(message, allowed)
+    if is_training:
+        return listed_part(message, allowed | _training_metrics(message))
+    results = tuple(allowed_part(result, policy, experiment) for result in message.results)
+    unreported = sum(result.encodes for result in message.results) - sum(result.encodes for result in results)
+    return listed_part(
+        message.model_copy(update={"results": results, "encodes": message.encodes - unreported}), allowed
+    )
 
 
-def _with_allowed_comparisons(result: ClientResult, policy: Policy) -> ClientResult:
-    """Without the comparisons by class: beside an accuracy, a balanced one can give the cells of a matrix away.
+def allowed_part(result: ClientResult, policy: Policy, experiment: ExperimentJson = MOST_REVEALING) -> ClientResult:
+    """The result of an evaluation as it may leave, with metrics that tell the run what is missing."""
+    if keeps_scores(experiment):
+        return disclosure.without_scores(result)
+    closed = [disclosure.TRAINING, *_rows_with_small_counts(result, policy)]
+    rows = [row for row in disclosure.disclosures(experiment, policy) if row not in closed]
+    sent = listed_part(result, listed(row.fields for row in rows))
+    return sent.model_copy(update={"metrics": sent.metrics | _notes(result, sent, policy)})
 
-    Every interval shows about how many groups there are. If these are too few, all images count as one group.
-    """
-    comparisons = {asked: pair for asked, pair in result.comparisons.items() if asked != "equal_classes"}
-    metrics = result.metrics | ({"balanced_withheld": 1.0} if "equal_classes" in result.comparisons else {})
-    changes: dict[str, Any] = {"comparisons": comparisons, "class_changes": {}}
-    images, pairs = metrics.get("examples", 0.0), metrics.get("grouped_pairs", 0.0)
-    if pairs and policy.is_too_few(_units(images, pairs)):
-        metrics |= {"grouped_pairs": images * (images - 1) / 2, "comparisons_withheld": 1.0}
-        changes |= {"comparisons": {}, "baselines": None}
-    return result.model_copy(update=changes | {"metrics": metrics})
+
+def _training_metrics(manifest: Manifest) -> Listed:
+    """A method names these itself, and they have left with its update. A protected update has none of them."""
+    return {("metrics", name) for result in manifest.results for name in result.metrics}
+
+
+def _rows_with_small_counts(result: ClientResult, policy: Policy) -> list[Disclosure]:
+    images, rare, searched, found = (result.metrics.get(m, 0) for m in ("examples", "tail_examples", SEARCHED, FOUND))
+    shown = (
+        (disclosure.RARE, [rare, images - rare]),
+        (disclosure.NEAR_COPIES, [found, searched - found]),
+        (disclosure.MATRICES, [count for matrix in _matrices(result) for count in _cells(matrix)]),
+        (disclosure.COMPARISONS, [_groups(result)]),  # every interval shows about how many groups there are
+    )
+    return [row for row, counts in shown if any(map(policy.is_too_few, counts))]
+
+
+def _notes(result: ClientResult, sent: ClientResult, policy: Policy) -> dict[str, float]:
+    """The metrics that say what is withheld. If there are too few groups, all images count as one."""
+    notes = {}
+    if _matrices(result) and not _matrices(sent):
+        notes[WITHHELD] = 1.0
+    if "equal_classes" in result.comparisons and "equal_classes" not in sent.comparisons:
+        notes["balanced_withheld"] = 1.0
+    if policy.is_too_few(_groups(result)):
+        images = result.metrics["examples"]
+        notes |= {"grouped_pairs": images * (images - 1) / 2, "comparisons_withheld": 1.0}
+    return notes
+
+
+def _groups(result: ClientResult) -> float:
+    """About how many groups the test images are of; 0 if they have none."""
+    pairs = result.metrics.get("grouped_pairs", 0.0)
+    return _units(result.metrics.get("examples", 0.0), pairs) if pairs else 0
+
+
+def _matrices(result: ClientResult) -> list[Predictions]:
+    return [found for name in PER_CLASS if (found := getattr(result, name))]
 
 
 def _cells(predictions: Predictions) -> Iterator[float]:

@@ -8,9 +8,9 @@ import numpy as np
 import torch
 
 from quorate.schemas.base import canonical, digest
+from quorate.schemas.disclosure import without_scores as without_scores  # noqa: PLC0414  a released name
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment, SiteData
-from quorate.schemas.messages import ClientResult
 from quorate.workers.data.owners import Owner, Owners
 
 
@@ -56,8 +56,3 @@ def clipped_sum(left: torch.Tensor, right: torch.Tensor, groups: torch.Tensor | 
         own = left[members].T @ right[members]
         total += own / own.norm().clamp(min=1)
     return total
-
-
-def without_scores(result: ClientResult) -> ClientResult:
-    """What a site may say of an evaluation. Its validation and test images need protection too."""
-    return ClientResult(**{name: getattr(result, name) for name in ("client", "private", "failed", "unreadable")})

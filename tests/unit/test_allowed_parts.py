@@ -1,0 +1,106 @@
+"""Only what `schemas/disclosure.py` lists for the run and the policy leaves a site."""
+
+import json
+from typing import Any
+
+import pytest
+from pydantic import create_model
+
+from quorate.schemas._doubt import Margins
+from quorate.schemas._paired import Paired
+from quorate.schemas.class_scores import Predictions
+from quorate.schemas.messages import ClientResult, Description, Manifest
+from quorate.schemas.policy import Policy
+from quorate.workers.execution import client_tasks, worker
+from quorate.workers.governance import withheld_scores
+from quorate.workers.governance.withheld_scores import allowed_part
+from tests.support.site_federation import site_in
+from tests.support.worker_bench import Bench
+
+RESTRICTIVE = [{"per_class": False}, {"min_count": 2}]
+PAIR = {"before": 0.5, "after": 0.5, "variance": 0.1, "cubes": 0.1, "images": 20}
+BLOB = {"key": "k", "sha256": "ab" * 32, "size": 1}
+MATRIX = {"cells": [(0, 0, 16), (0, 1, 4)], "histograms": {0: {"own": {3: 1}}}}
+METRICS = {"accuracy": 0.8, "examples": 20, "tail_examples": 4, "copies_searched": 20, "near_copies": 4}
+RESULT = ClientResult(
+    client="north", private=BLOB, encodes=20, metrics=METRICS | {"grouped_pairs": 40}, own_model=BLOB,
+    predictions=MATRIX, comparisons={"own_images": PAIR, "equal_classes": PAIR}, class_changes={0: PAIR},
+    baselines={"zero_shot": 0.5, "commonest": 0.5, "alone": 0.5, "joint": 0.5, "variance": 0.1},
+    margins=Margins(right={0: 20}),
+)  # fmt: skip
+"""Its smallest cell, its rare images, its near copies and its patients are 4 each."""
+
+PLAIN = "private encodes accuracy"
+COMPARED = f"{PLAIN} near_copies baselines own_images"
+BY_CLASS = f"{COMPARED} tail_examples predictions commonest"
+DETAILED = f"{BY_CLASS} histograms equal_classes class_changes"
+WATCHED = f"{DETAILED} margins own_model per_class_withheld balanced_withheld comparisons_withheld".split()
+
+
+def with_new_field(model: Any) -> Any:
+    """The class as a later change might have it."""
+    return create_model(model.__name__, __base__=model, secret=(int, 7))
+
+
+def manifest_of(*results: ClientResult) -> Manifest:
+    encodes = sum(result.encodes for result in results)
+    return Manifest(run="r", task_id="t", attempt=1, worker="w", seconds=0, results=results, encodes=encodes)
+
+
+@pytest.mark.parametrize(
+    ("policy", "experiment", "expected"),
+    [
+        ({}, {}, f"{DETAILED} margins"),
+        ({"share_own_model": True}, {}, f"{DETAILED} margins own_model"),
+        ({"share_own_model": True}, {"secure_aggregation": True}, f"{DETAILED} margins"),
+        ({"share_own_model": True}, {"privacy": {"unit": "client"}}, DETAILED),
+        ({"min_count": 4}, {}, f"{BY_CLASS} balanced_withheld"),
+        ({"min_count": 5}, {}, f"{PLAIN} per_class_withheld balanced_withheld comparisons_withheld"),
+        ({"per_class": False}, {}, f"{COMPARED} per_class_withheld balanced_withheld"),
+        ({}, {"privacy": {"unit": "image"}}, "private"),
+        ({"min_count": 5}, {"privacy": {"unit": "group"}}, "private"),
+    ],
+)
+def test_what_leaves_of_an_evaluation(policy, experiment, expected):
+    sent = withheld_scores.allowed_message(manifest_of(RESULT), Policy(**policy), experiment, is_training=False)
+    text = sent.model_dump_json(exclude_defaults=True)
+    assert {name for name in WATCHED if f'"{name}":' in text} == set(expected.split())
+
+
+@pytest.mark.parametrize("policy", RESTRICTIVE)
+def test_a_new_field_stays_at_the_site_also_a_nested_one(policy):
+    result = with_new_field(ClientResult)(
+        client="north", secret=1, metrics={"accuracy": 0.5, "new_score": 0.5, "loss": 0.5},
+        predictions=with_new_field(Predictions)(cells=((0, 0, 20),), secret=1),
+        comparisons={"own_images": with_new_field(Paired)(**PAIR, secret=1)},
+    )  # fmt: skip
+    result.comparisons["new_question"] = Paired(**PAIR)
+    sent = allowed_part(result, Policy(**policy))
+    assert "secret=1" not in repr(sent) and list(sent.comparisons) == ["own_images"]
+    assert sent.metrics.keys() - {"per_class_withheld"} == {"accuracy"}
+
+
+def test_a_field_without_a_default_stays_at_the_site_too():
+    result = create_model("ClientResult", __base__=ClientResult, secret=(int, ...))(client="north", secret=1)
+    assert "secret" not in allowed_part(result, Policy(per_class=False)).model_dump_json()
+
+
+def test_the_metrics_of_a_method_leave_under_their_own_names():
+    trained = manifest_of(ClientResult(client="north", metrics={"steps_taken": 3}))
+    assert withheld_scores.allowed_message(trained, Policy(min_count=5), {}, is_training=True) == trained
+
+
+def test_a_worker_sends_no_new_field_or_metric(tmp_path, monkeypatch):
+    def with_secret(model):
+        return lambda **fields: with_new_field(model)(**fields, secret=1)
+
+    monkeypatch.setattr(worker, "Description", with_secret(Description))
+    monkeypatch.setattr(worker, "Manifest", with_secret(Manifest))
+    monkeypatch.setattr(client_tasks, "finite", lambda metrics: {"accuracy": 0.5, "secret": 1.0})
+    bench = Bench(tmp_path, site=site_in(tmp_path, policy={"per_class": False}))
+    _, answer = bench.say(bench.office.task("describe", "d"))
+    assert "secret" not in answer
+    description = bench.office.blobs.get(Manifest.model_validate_json(answer).outputs["description"])
+    assert json.loads(description)["secret"] == 7
+    (result,) = bench.do(bench.office.task("evaluate", "e", ["north"], model=bench.model())).results
+    assert result.metrics["accuracy"] == 0.5 and "secret" not in result.metrics
