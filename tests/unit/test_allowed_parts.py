@@ -90,6 +90,19 @@ def test_the_metrics_of_a_method_leave_under_their_own_names():
     assert withheld_scores.allowed_message(trained, Policy(min_count=5), {}, is_training=True) == trained
 
 
+@pytest.mark.parametrize(("count", "told"), [(4, 0), (5, 5)])
+def test_a_description_has_no_count_below_min_count(count, told):
+    def described(count):
+        changes = {"new": count, "not_tested": count, "is_complete": False}
+        return Description(clients={}, classes=(), fingerprint="f", skipped=count, split_changes=changes)
+
+    sent = withheld_scores.allowed_message(
+        described(count), Policy(min_count=5), {"start_from": "a"}, is_training=False
+    )
+    assert sent == described(told)
+
+
+@pytest.mark.slow
 def test_a_worker_sends_no_new_field_or_metric(tmp_path, monkeypatch):
     def with_secret(model):
         return lambda **fields: with_new_field(model)(**fields, secret=1)

@@ -1,7 +1,7 @@
 """Reduces a site's messages to what `schemas/disclosure.py` lists for the run and the policy.
 
-A row of that list also stays at the site if it would show a count below `min_count`. Nothing is rounded, and no single
-cell is left out: the other figures would then be wrong, or would give it away.
+A row of that list also stays at the site if it would show a count below `min_count`. No score is rounded, and no
+single cell is left out: the other figures would then be wrong, or would give it away.
 """
 
 from collections.abc import Iterator
@@ -26,7 +26,9 @@ WITHHELD = "per_class_withheld"
 def allowed_message(message: Message, policy: Policy, experiment: ExperimentJson, *, is_training: bool) -> Message:
     """The message as it may leave. is_training: it is about a task of that kind."""
     allowed = listed(row.fields for row in disclosure.disclosures(experiment, policy))
-    if not isinstance(message, Manifest):
+    if isinstance(message, Description):
+        return listed_part(message.model_copy(update=_warned_counts(message, policy)), allowed)
+    if isinstance(message, TaskFailure):
         return listed_part(message, allowed)
     if is_training:
         return listed_part(message, allowed | _training_metrics(message))
@@ -45,6 +47,17 @@ def allowed_part(result: ClientResult, policy: Policy, experiment: ExperimentJso
     rows = [row for row in disclosure.disclosures(experiment, policy) if row not in closed]
     sent = listed_part(result, listed(row.fields for row in rows))
     return sent.model_copy(update={"metrics": sent.metrics | _notes(result, sent, policy)})
+
+
+def _warned_counts(description: Description, policy: Policy) -> dict[str, object]:
+    """The fields with counts that a run only warns of. A small count becomes 0, which gives no warning."""
+
+    def told(count: int) -> int:
+        return 0 if policy.is_too_few(count) else count
+
+    if changes := description.split_changes:
+        changes = changes.model_copy(update={"new": told(changes.new), "not_tested": told(changes.not_tested)})
+    return {"skipped": told(description.skipped), "split_changes": changes}
 
 
 def _training_metrics(manifest: Manifest) -> Listed:
