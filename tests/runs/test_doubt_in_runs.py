@@ -23,6 +23,7 @@ from quorate.workers.execution import worker
 from quorate.workers.execution._certifying import certifying_places, choosing_places
 from quorate.workers.inference.adapter_file import read_adapter
 from quorate.workers.methods.logistic import Logistic
+from tests.support.export_formats import assert_export_as_recorded
 from tests.support.site_federation import TOY, Federation, command
 
 ROUNDS = {"versions": 6, "in_flight": 2, "quorum": 2, "floor": 2}
@@ -198,6 +199,7 @@ def test_python_the_export_and_onnx_give_the_same_flags(monkeypatch, capsys):
     expected = [[answer[name] for answer in result.answers(files)] for name in ("unfamiliar", "unsure")]
     assert expected[0][0] and all(0 < sum(flags) < len(files) for flags in expected)
     folder = result.export("exported", onnx=True)
+    assert_export_as_recorded(folder, "both flags")
     images = torch.stack([result.model.preprocess(file.read_bytes()) for file in files]).numpy()
     session = onnxruntime.InferenceSession(folder / "model.onnx")
     assert [flags.tolist() for flags in session.run(["unfamiliar", "unsure"], {"images": images})] == expected

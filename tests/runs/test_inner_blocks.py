@@ -27,6 +27,7 @@ from quorate.workers.models._inner_blocks import InnerBlocks, WithStatistics, in
 from quorate.workers.models.open_clip import OpenClip
 from quorate.workers.models.small import Small
 from tests.support.crashes import assert_survives_crashes
+from tests.support.export_formats import assert_export_as_recorded
 from tests.support.small_runs import SYNC, small
 
 VIT = {
@@ -193,6 +194,7 @@ def test_a_tower_without_such_blocks_uses_its_embedding_and_says_so():
 @pytest.mark.slow
 def test_the_export_its_model_for_visitors_and_onnx_predict_the_same(wide, monkeypatch):
     exported, file = wide.export("exported", onnx=True), files("flat")[0]
+    assert_export_as_recorded(exported, "unfamiliar and inner blocks")
     monkeypatch.setattr(sys, "argv", ["load.py", str(file)])
     monkeypatch.setattr(sys, "path", list(sys.path))
     for program, result in ((exported, wide), (exported / "visitors", quorate.load(wide.folder, group="visitors"))):

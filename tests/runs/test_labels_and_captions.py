@@ -17,6 +17,7 @@ from quorate.orchestrator.reports.html import pictures
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment
 from tests.support.embedded import ignore
+from tests.support.export_formats import assert_export_as_recorded
 from tests.support.objectives import ABLE, TEXTS, RecordedSite, command
 from tests.support.scenes import THINGS, draw_scenes, scenes_experiment
 
@@ -87,7 +88,10 @@ def test_pictures_show_all_labels_and_no_captions(results, table):
 def test_an_export_predicts_the_same(results, objective, monkeypatch, capsys):
     result = results[objective, "fedavg"]
     arguments = [FILES[0], *(word for text in TEXTS for word in ("--text", text) if objective == "captions")]
-    folder, expected = result.export(f"export-{objective}"), command("predict", result.name, *arguments)
+    folder = result.export(f"export-{objective}", onnx=objective == "captions")
+    if objective == "captions":
+        assert_export_as_recorded(folder, "captions")
+    expected = command("predict", result.name, *arguments)
     monkeypatch.setattr(sys, "argv", ["load.py", *arguments])
     monkeypatch.setattr(sys, "path", list(sys.path))
     runpy.run_path(str(folder / "load.py"))

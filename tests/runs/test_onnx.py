@@ -14,6 +14,7 @@ from quorate.schemas.errors import ConfigError
 from quorate.workers.inference import onnx_model
 from quorate.workers.methods.zero_shot import ZeroShot
 from quorate.workers.readout import Cosine
+from tests.support.export_formats import assert_export_as_recorded
 from tests.support.scenes import draw_scenes, scenes_experiment
 from tests.support.transformers_clip import save_clip
 
@@ -56,6 +57,7 @@ def test_an_adapter_on_features_by_the_command_line(table, monkeypatch):
     assert done.exit_code == 0 and "model.onnx" in done.stdout, done.output
     np.testing.assert_allclose(by_onnxruntime(monkeypatch), result.predict_proba(FILES), atol=1e-3)
     assert b"classifier.py" not in Path("exported/model.onnx").read_bytes()
+    assert_export_as_recorded(Path("exported"), "no flags")
 
 
 def test_lora_inside_a_transformer_with_several_labels(table, monkeypatch):
@@ -68,6 +70,7 @@ def test_lora_inside_a_transformer_with_several_labels(table, monkeypatch):
     found = by_onnxruntime(monkeypatch)
     np.testing.assert_allclose(found, after.predict_proba(FILES), atol=1e-4)
     assert abs(found - before.predict_proba(FILES)).max() > 0.01
+    assert_export_as_recorded(Path("exported"), "several labels")
 
 
 def test_nothing_is_written_if_onnxruntime_disagrees_or_is_missing(table, monkeypatch):
