@@ -213,6 +213,19 @@ def test_python_the_export_and_onnx_give_the_same_flags(monkeypatch, capsys):
     assert json.loads((folder / "config.json").read_bytes())["flags"] == ["unfamiliar", "unsure"]
     card = (folder / "README.md").read_text(encoding="utf-8")
     assert all(words in card for words in ("uncalibrated", "error rate of 20 %", "At a new site", "`flags.pt2`"))
+    assert "`images` to `probabilities`, `unfamiliar`, `unsure`, image tower" in card
+
+
+@pytest.mark.slow
+def test_a_program_that_expects_one_output_gets_an_onnx_model_without_the_flags():
+    result, files = run("tiny"), sorted(Path("images/a").glob("*/1?.png"))
+    assert "add --onnx" in str(command("export", result.name, "--to", "single", "--single-output").exception)
+    assert command("export", result.name, "--to", "single", "--onnx", "--single-output").exit_code == 0
+    images = torch.stack([result.model.preprocess(file.read_bytes()) for file in files]).numpy()
+    (probabilities,) = onnxruntime.InferenceSession("single/model.onnx").run(None, {"images": images})
+    np.testing.assert_allclose(probabilities, result.predict_proba(files), atol=5e-3)
+    assert json.loads(Path("single/config.json").read_bytes())["flags"] == ["unfamiliar", "unsure"]
+    assert "`images` to `probabilities`, image tower" in Path("single/README.md").read_text(encoding="utf-8")
 
 
 def sums_of(outcome):

@@ -1,6 +1,5 @@
 """`model.inner_blocks` from the tower to the export, with a small ViT on stripes that differ only in texture."""
 
-import json
 import runpy
 import sys
 import threading
@@ -8,11 +7,9 @@ from pathlib import Path
 
 import numpy as np
 import onnxruntime
-import open_clip
 import pytest
 import torch
 from PIL import Image
-from safetensors.torch import save_file
 from torch.nn import functional
 
 import quorate
@@ -28,13 +25,9 @@ from quorate.workers.models.open_clip import OpenClip
 from quorate.workers.models.small import Small
 from tests.support.crashes import assert_survives_crashes
 from tests.support.export_formats import assert_export_as_recorded
+from tests.support.mini_clip import save_with_inner_blocks
 from tests.support.small_runs import SYNC, small
 
-VIT = {
-    "embed_dim": 2,
-    "vision_cfg": {"image_size": 32, "layers": 4, "width": 32, "head_width": 16, "patch_size": 8},
-    "text_cfg": {"context_length": 16, "vocab_size": 49408, "width": 8, "heads": 2, "layers": 1},
-}
 CLASSES = {"across": (1, 0), "down": (0, 1), "checked": (1, 1)}
 OWNERS = ("flat", "noisy", "striped")
 
@@ -44,11 +37,7 @@ def folder(tmp_path_factory):
     with pytest.MonkeyPatch.context() as patch:
         patch.chdir(tmp_path_factory.mktemp("inner-blocks"))
         patch.setenv("QUORATE_CACHE", str(Path("cache").absolute()))
-        Path("vit").mkdir()
-        Path("vit/open_clip_config.json").write_text(json.dumps({"model_cfg": VIT}))
-        with torch.random.fork_rng():
-            torch.manual_seed(1)
-            save_file(open_clip.CLIP(**VIT).state_dict(), "vit/open_clip_model.safetensors")
+        save_with_inner_blocks(Path("vit"))
         draw, (rows, columns) = np.random.default_rng(0), np.indices((32, 32))
         for owner, (name, (a, b)), number in ((o, c, n) for o in OWNERS for c in CLASSES.items() for n in range(15)):
             pixels = draw.uniform(60, 170, 3) + 20 * ((a * rows + b * columns) % 2)[..., None]
