@@ -3,28 +3,24 @@
 import json
 import textwrap
 from collections.abc import Iterable, Sequence
-from typing import Any, NamedTuple
+from typing import TYPE_CHECKING, Any
 
 import click
 
 from quorate.infra.formats._safe_csv import BYTE_ORDER_MARK, Cell, csv_line
 from quorate.orchestrator.formatting import counted, percent, plain, print_error
-from quorate.schemas._prediction import GroupPrediction, Prediction
+from quorate.schemas._prediction import GroupPrediction
 from quorate.schemas.adapter import AdapterFacts
+
+if TYPE_CHECKING:
+    from quorate.orchestrator.use.predicting.rows import Row
 
 FLAGS = ("unfamiliar", "unsure")
 COUNTS = ("images", "unfamiliar_images", "unsure_images")
 """What an answer for a group has in addition."""
 
 
-class Row(NamedTuple):
-    """The name of an image or a group, and its answer or the reason why the image cannot be read."""
-
-    name: str
-    result: Prediction | str
-
-
-def print_text(rows: Iterable[Row], facts: AdapterFacts, width: int) -> None:
+def print_text(rows: Iterable["Row"], facts: AdapterFacts, width: int) -> None:
     """Print a line for each answer. width: to which names are padded."""
     for name, result in rows:
         if isinstance(result, str):
@@ -42,7 +38,7 @@ def print_text(rows: Iterable[Row], facts: AdapterFacts, width: int) -> None:
         click.echo("  ".join(cells))
 
 
-def print_csv(rows: Iterable[Row], *, top: int, has_labels: bool, is_grouped: bool) -> None:
+def print_csv(rows: Iterable["Row"], *, top: int, has_labels: bool, is_grouped: bool) -> None:
     """Print a table in UTF-8. An unreadable image has a row too, with the reason in the last column."""
     ranks = [f"{column}{f'_{n}' if n > 1 else ''}" for n in range(1, top + 1) for column in ("class", "probability")]
     others = [*(["labels"] if has_labels else []), *FLAGS, *(COUNTS if is_grouped else ())]
@@ -60,7 +56,7 @@ def print_csv(rows: Iterable[Row], *, top: int, has_labels: bool, is_grouped: bo
         click.echo(csv_line([name, *cells]).encode(), nl=False)
 
 
-def print_json(rows: Iterable[Row], facts: AdapterFacts, left_out: Sequence[str], *, is_grouped: bool) -> None:
+def print_json(rows: Iterable["Row"], facts: AdapterFacts, left_out: Sequence[str], *, is_grouped: bool) -> None:
     """Print one document. left_out: is read after the last row."""
     key, unreadable, separator = "group" if is_grouped else "image", list[dict[str, str]](), ""
     model = facts.model_dump(mode="json", include={"run", "version", "sha256", "classes", "thresholds"})

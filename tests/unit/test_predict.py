@@ -13,8 +13,8 @@ import torch
 from click.testing import CliRunner
 
 from quorate.infra.formats._safe_csv import csv_line
-from quorate.orchestrator.cli import predict as command
 from quorate.orchestrator.cli.app import quorate as cli
+from quorate.orchestrator.use.predicting import given_images
 from quorate.orchestrator.use.predicting.group_answer import GroupAnswer
 from quorate.workers.inference._answer import Answer
 from quorate.workers.inference.classifier import Classifier
@@ -240,7 +240,7 @@ class Watching(io.RawIOBase):
 @pytest.mark.slow
 @pytest.mark.parametrize("form", [[], ["--csv"], ["--json"]], ids=str)
 def test_memory_does_not_grow_with_the_number_of_images(run, form, tmp_path, monkeypatch):
-    monkeypatch.setattr(command, "_AHEAD", 50)
+    monkeypatch.setattr(given_images, "AHEAD", 50)
     answer = Answer(torch.tensor([0.2, 0.3, 0.5]))
     monkeypatch.setattr(Classifier, "_answers", lambda _, paths: (answer for _ in paths))
     for i in range(3000):
