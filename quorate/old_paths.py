@@ -28,6 +28,7 @@ IN_OTHER_FOLDERS = (
     ("orchestrator", "orchestrator.storage", "commits journal keys migration"),
     ("quorate.infra", "infra.formats", "tables text_encoding workbooks yaml_files"),
     ("quorate.infra", "infra.local", "child_process forked_process free_ports local_flower local_servers"),
+    ("quorate.infra.formats", "infra.formats", "_safe_csv"),
     ("quorate.orchestrator", "orchestrator.use", "_serving"),
     ("quorate.orchestrator._serving", "orchestrator.use.serving", "access app metrics open_inference predictor"),
     ("quorate.orchestrator._serving", "orchestrator.use.serving", "server uploads"),

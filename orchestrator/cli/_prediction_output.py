@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from quorate.infra.formats._safe_csv import BYTE_ORDER_MARK, Cell, csv_line
+from quorate.infra.formats.safe_csv import BYTE_ORDER_MARK, Cell, csv_line
 from quorate.orchestrator.formatting import counted, percent, plain, print_error
 from quorate.schemas._prediction import GroupPrediction
 from quorate.schemas.adapter import AdapterFacts

@@ -12,7 +12,7 @@ import pytest
 import torch
 from click.testing import CliRunner
 
-from quorate.infra.formats._safe_csv import csv_line
+from quorate.infra.formats.safe_csv import csv_line
 from quorate.orchestrator.cli.app import quorate as cli
 from quorate.orchestrator.use.predicting import given_images
 from quorate.orchestrator.use.predicting.group_answer import GroupAnswer
