@@ -4,6 +4,7 @@ import os
 import unicodedata
 from pathlib import Path
 
+from quorate.infra.formats.safe_csv import without_marks
 from quorate.workers.data.image_index import ImageIndex
 from quorate.workers.data.other_sources import refuse_url
 from quorate.workers.data.path_patterns import Fields
@@ -34,9 +35,10 @@ class TablePaths:
         return folder / name
 
     def _local_spelling(self, text: str) -> str:
-        """The path as it is written if that exists, else as another system would write it."""
-        slashed = os.path.expanduser(text.replace("\\", "/"))
-        spellings = [text, *(unicodedata.normalize(form, slashed) for form in ("NFC", "NFD")), slashed]
+        """The path as it is written if that exists, else without our marks, or as another system would write it."""
+        unmarked = without_marks(text)
+        slashed = os.path.expanduser(unmarked.replace("\\", "/"))
+        spellings = [text, unmarked, *(unicodedata.normalize(form, slashed) for form in ("NFC", "NFD")), slashed]
         return next((s for s in spellings if os.path.lexists(os.path.join(self.folder, s))), slashed)
 
 

@@ -4,8 +4,6 @@ The test images of each owner are compared with the training images of all owner
 from all of them. Only counts leave. The names of the files go into a table on this machine.
 """
 
-import csv
-import io
 import math
 import os
 import time
@@ -22,6 +20,7 @@ import structlog
 import torch
 
 from quorate.infra.files import write_whole
+from quorate.infra.formats.safe_csv import csv_line
 from quorate.schemas._trust import ACCURACY_OF_OTHERS, FOUND, SEARCHED, USUAL_SHARE, CopyCounts, examples_file
 from quorate.schemas.errors import DataError
 from quorate.schemas.messages import ClientResult, Task
@@ -141,14 +140,13 @@ class CopySearch:
     def _write_examples(self, copies: Copies) -> None:
         site, pairs = self.resources.site, [pair for pair in copies.items() if pair[1]]
         file = examples_file(site.data.private if site else self.resources.cache, self.run)
-        text = io.StringIO()
-        rows = [[os.path.abspath(str(name)) for name in pair] for pair in pairs]  # so that none begins like a formula
-        csv.writer(text, lineterminator="\n").writerows([["test image", "near copy in training"], *rows])
+        rows = [[os.path.abspath(str(name)) for name in pair] for pair in pairs]
+        text = "".join(map(csv_line, [["test image", "near copy in training"], *rows]))
         with suppress(OSError):  # the counts matter more than the examples
             file.unlink(missing_ok=True)
             if pairs:
                 file.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
-                write_whole(file, text.getvalue().encode(errors="surrogateescape"))
+                write_whole(file, text.encode(errors="surrogateescape"))
         if CopyCounts(searched=len(copies), found=len(pairs)).exceeds(USUAL_SHARE):
             log.warning("test images have near copies in training", found=len(pairs), of=len(copies), table=str(file))
 

@@ -1,23 +1,15 @@
 """The table to correct. It lists all images with their owners, groups and split, so it can replace their data set."""
 
-import csv
-import io
 import os
-import re
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
+from quorate.infra.formats.safe_csv import BYTE_ORDER_MARK, Cell, csv_line
 from quorate.orchestrator.discovery.labelled import Labelled
 from quorate.schemas._suspect import Suspect
 from quorate.schemas.errors import DataError
 from quorate.workers.data.images import NO_DOMAIN
 from quorate.workers.data.owners import _with_split_or_domains
-
-NOT_TEXT = re.compile(r"[=+\-@]|0\d|\d{12}|\d+[-/:eE]\d")
-"""The beginnings of cells that a spreadsheet would run as a formula, or change into another number or a date."""
-
-AS_TEXT = "\u2060"
-"""The invisible word joiner keeps such a cell text. Unlike an apostrophe, Quorate drops it when it reads a name."""
 
 SEPARATORS = "|;,~^"
 """Between several labels: the first that no label contains."""
@@ -25,15 +17,14 @@ SEPARATORS = "|;,~^"
 
 def table(labelled: Labelled, suspects: Sequence[Suspect], folder: Path) -> bytes:
     """The CSV file, with the most suspicious image first. Its paths start at this folder."""
-    columns, separator, out = _columns(labelled), _separator(labelled), io.StringIO()
-    writer = csv.writer(out)
-    writer.writerow(["path", _label_column(labelled), "suggestion", "suspicion", *columns])
+    columns, separator = _columns(labelled), _separator(labelled)
+    lines = [BYTE_ORDER_MARK + csv_line(["path", _label_column(labelled), "suggestion", "suspicion", *columns])]
     for suspect in suspects:
-        labels, suggested = separator.join(suspect.labels), separator.join(suspect.suggested)
-        names = [_as_text(values[suspect.place]) for values in columns.values()]
-        suggestion = "" if set(suspect.labels) == set(suspect.suggested) else _as_text(suggested) or "(no label)"
-        writer.writerow([_path_text(suspect.path, folder), _as_text(labels), suggestion, suspect.points, *names])
-    return out.getvalue().encode("utf-8-sig", errors="backslashreplace")  # without the mark, Excel assumes a code page
+        path, labels = _path_text(suspect.path, folder), separator.join(suspect.labels)
+        names = [values[suspect.place] for values in columns.values()]
+        cells: list[Cell] = [path, labels, _suggestion(suspect, separator), suspect.points, *names]
+        lines.append(csv_line(cells, is_read_back=True))
+    return "".join(lines).encode(errors="backslashreplace")
 
 
 def data_params(labelled: Labelled, file: str) -> dict[str, object]:
@@ -69,8 +60,10 @@ def _columns(labelled: Labelled) -> Mapping[str, Sequence[str]]:
     return {name: values for name, values in found.items() if values}
 
 
-def _as_text(cell: str) -> str:
-    return AS_TEXT + cell if NOT_TEXT.match(cell) else cell
+def _suggestion(suspect: Suspect, separator: str) -> str:
+    if set(suspect.labels) == set(suspect.suggested):
+        return ""
+    return separator.join(suspect.suggested) or "(no label)"
 
 
 def _path_text(path: Path, folder: Path) -> str:
