@@ -9,11 +9,12 @@ from quorate.workers.pixels import (
     dicom,
     dicom_compression,
     dicom_display,
+    folder_walk,
     image_transform,
     other_formats,
 )
 
-PARTS = (bit_depth, dicom, dicom_compression, dicom_display, image_transform, other_formats)
+PARTS = (bit_depth, dicom, dicom_compression, dicom_display, folder_walk, image_transform, other_formats)
 """The modules that `decoding` imports, and the one that makes the input of an ONNX model."""
 
 

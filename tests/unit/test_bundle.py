@@ -170,6 +170,7 @@ def test_it_holds_what_is_listed_and_no_path_of_this_machine(folder: Path, mini:
         "encoder.py",
         "load.py",
         *(f"decoding/{name}.py" for name in parts),
+        "decoding/folder_walk.py",
         *backbone,
     }
     for path in made.rglob("*.*"):

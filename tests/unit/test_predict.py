@@ -74,7 +74,7 @@ def test_json_keeps_its_keys_and_is_a_document_also_without_a_readable_image(pre
 def test_csv_has_a_row_for_every_image_with_the_numbers_of_json(predict):
     write("scans/cut.png", coloured("blue")[:40])
     done = predict("scans", "--csv", "--top", "9")
-    cut, *rows = table_of(done)
+    *rows, cut = table_of(done)
     ranks = ["class", "probability", "class_2", "probability_2", "class_3", "probability_3"]
     assert done.exit_code == 1 and list(cut) == ["image", *ranks, "unfamiliar", "unsure", "error"]
     assert (cut["image"], cut["class"]) == ("scans/cut.png", "") and cut["error"].startswith("cannot read")

@@ -21,7 +21,7 @@ from quorate.schemas.names import matching_name, normalise_name
 from quorate.schemas.validation_errors import shorten, suggestion
 from quorate.workers.data._dicom_files import without_extras
 from quorate.workers.data._group_rules import Rules, with_groups
-from quorate.workers.data.file_tree import SIDE_FILES, folder_entries, is_folder, left_out
+from quorate.workers.data.file_tree import folder_entries, is_folder, left_out
 from quorate.workers.data.images import NO_DOMAIN, Images, ListedImage, OnUnreadable, Part, build_images, check_files
 from quorate.workers.data.layouts import Listing, list_layout, with_split, with_split_lists
 from quorate.workers.data.other_sources import refuse_other_source
@@ -29,7 +29,8 @@ from quorate.workers.data.part_names import part_named as part_named  # noqa: PL
 from quorate.workers.data.path_patterns import Exclusions
 from quorate.workers.data.patients import with_patients
 from quorate.workers.data.train_test_split import complete_split
-from quorate.workers.pixels.decoding import SUFFIXES, SYSTEM_FILES
+from quorate.workers.pixels.decoding import SUFFIXES
+from quorate.workers.pixels.folder_walk import SIDE_FILES, SYSTEM_FILES
 from quorate.workers.pixels.image_files import is_image
 
 LAYOUT = "use <root>/<domain>/<class>/<file>, or describe the folders in data.params.layout; `quorate init` finds it"

@@ -29,9 +29,10 @@ from typing import BinaryIO, cast
 import numpy as np
 from PIL import Image, ImageFile, UnidentifiedImageError
 
-from quorate.workers.pixels import bit_depth, dicom, other_formats
+from quorate.workers.pixels import bit_depth, dicom, folder_walk, other_formats
 from quorate.workers.pixels.bit_depth import BITS, LARGEST_SAMPLE, OTHER_BYTE_ORDER, PHOTOMETRIC, PLANES  # noqa: F401
 from quorate.workers.pixels.dicom import _Tags
+from quorate.workers.pixels.folder_walk import SIDE_FILES, SYSTEM_FILES  # noqa: F401
 
 FORMATS = ("PNG", "JPEG", "WEBP", "BMP", "GIF", "TIFF", "AVIF", "HEIF", "PPM")
 """The formats that Pillow decodes. Its other decoders are not used, because some start programs."""
@@ -47,16 +48,6 @@ SUFFIXES = frozenset(
     | {".heic", ".heif", ".ppm", ".pgm", ".pbm", ".pnm", ".dcm", ".dicom", ".dic", ".ima"}
 )
 """Suffixes of images, where files are not opened."""
-
-SYSTEM_FILES = re.compile(
-    r"""\..*|__MACOSX|Icon\r                                                        # macOS, and all hidden files
-    |Thumbs\.db|ehthumbs.*\.db|desktop\.ini|~\$.*|\$RECYCLE\.BIN|RECYCLER|System\ Volume\ Information   # Windows
-    |@eaDir|@tmp|@Recycle|@Recently-Snapshot|\#recycle|\#snapshot|Network\ Trash\ Folder|Temporary\ Items   # a NAS
-    |lost\+found|__pycache__|.*~|~syncthing~.*|.*\.(tmp|temp|part|partial|crdownload|!sync)   # Linux; half a transfer
-    """,
-    re.IGNORECASE | re.VERBOSE,
-)
-"""Names of files and folders that operating systems and transfers leave behind. They are ignored."""
 
 MAX_PIXELS = 89_478_485
 """Of one image: the number at which Pillow begins to warn of a decompression bomb. 268 MB of RGB."""
@@ -119,21 +110,29 @@ def decode(data: bytes) -> Image.Image:
 def find_images(paths: Iterable[str | Path]) -> tuple[list[Path], list[Path]]:
     """These files, with folders replaced by all images in them, sorted; and the other files in those folders."""
     others = list[Path]()
-    return [image for path in paths for image in _walk_images(Path(path), others.append)], others
+    return [image for path in paths for image in walk_images(Path(path), others.append)], others
 
 
-def _walk_images(path: Path, leave_out: Callable[[Path], object]) -> Iterator[Path]:
-    """The file itself, or the images in a folder, sorted, one by one. leave_out: is called with each other file."""
-    if not path.is_dir():
+def walk_images(path: Path, leave_out: Callable[[Path], object]) -> Iterator[Path]:
+    """The file itself, or the images in a folder, sorted, one by one. leave_out: is called with each other file.
+
+    A folder that cannot be read is among the images, so that it is reported like a damaged one.
+    """
+    if not os.path.isdir(path):
         yield path
         return
-    for folder, inner, names in os.walk(path, onerror=lambda e: leave_out(Path(e.filename))):
-        inner[:] = sorted(name for name in inner if not SYSTEM_FILES.fullmatch(name))
-        for file in (Path(folder, name) for name in sorted(names) if not SYSTEM_FILES.fullmatch(name)):
-            if file.suffix.lower() in SUFFIXES or is_image(file):
-                yield file
-            else:
-                leave_out(file)
+    for entry in folder_walk.walk(path):
+        if entry.kind == "file" and not counts_as_image(path, entry.path):
+            leave_out(path / entry.path)
+        elif entry.kind != "ignored":
+            yield path / entry.path
+
+
+def counts_as_image(root: Path, path: str) -> bool:
+    """Whether a file below a folder is an image. The name decides where it can, so that a damaged one is reported."""
+    if os.path.splitext(path)[1].lower() in SUFFIXES:
+        return True
+    return not SIDE_FILES.fullmatch(path) and is_image(root / path)
 
 
 def is_image(path: Path) -> bool:

@@ -34,9 +34,9 @@ class GivenImages:
 
     def walk(self, leave_out: Callable[[Path], object] = lambda _: None) -> Iterator[Path]:
         """The images, one by one. leave_out: is called with each other file."""
-        from quorate.workers.pixels.decoding import _walk_images  # noqa: PLC0415
+        from quorate.workers.pixels.decoding import walk_images  # noqa: PLC0415
 
-        return (image for path in self.given for image in _walk_images(path, leave_out))
+        return (image for path in self.given for image in walk_images(path, leave_out))
 
     def width(self) -> int:
         """The width of the column of paths. Raises DataError if there is no image."""
