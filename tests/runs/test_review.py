@@ -18,6 +18,7 @@ from quorate.orchestrator.discovery.labelled import read_labelled
 from quorate.orchestrator.discovery.reading import Choices
 from quorate.orchestrator.use.review import left_out_scores as ridge
 from quorate.schemas.errors import ConfigError, DataError
+from quorate.workers.data.image_tables import read_table
 from tests.support.api_experiments import TOY, asked
 from tests.support.site_federation import command, site_in
 from tests.support.toys import paint
@@ -138,6 +139,46 @@ def test_the_table_is_safe_in_a_spreadsheet_and_keeps_all_that_the_data_say(imag
     Path("site.yaml").write_text(yaml.safe_dump({"data": advised(done)}))
     assert described("site.yaml") == described("given.csv")
     assert "<small" in (page := Path("found.html").read_text(encoding="utf-8")) and "=1+1" in page
+
+
+@pytest.mark.parametrize("name", ["dog;=1+1", "a; @b;-c", "＝1", 'a;"+b', "1e5;=1"])
+def test_no_part_of_a_name_is_a_formula_and_the_table_gives_the_name_back(images, name):
+    for domain in ("flat", "noisy"):
+        (images / domain / "blue").rename(images / domain / name)
+    (images / "flat").rename(images / f"{name}-ward")
+    for path in list(images.rglob("*.png")):
+        path.rename(path.with_name(f"{name}{path.stem}_{path.parent.name}.png"))
+    params = {"root": "images", "layout": ["{owner}/{class}/{group}_*"]}
+    Path("given.yaml").write_text(yaml.safe_dump({"data": {"params": params}}))
+    _, done = review("given.yaml")
+    for separator in ",;":
+        rows = csv.reader(Path("found.csv").read_text(encoding="utf-8-sig").splitlines(), delimiter=separator)
+        assert not [cell for row in rows for cell in row if re.match(r'[\s"]*[=+\-@＝]', cell)]
+    Path("site.yaml").write_text(yaml.safe_dump({"data": advised(done)}))
+    assert described("site.yaml") == described("given.yaml")
+
+
+@pytest.mark.parametrize("to", ["found", "linked/found"])
+def test_the_table_finds_linked_images_also_from_a_linked_folder(images, to):
+    (images / "flat").rename("far")
+    (images / "flat").symlink_to("../far")
+    Path("deep/below").mkdir(parents=True)
+    Path("linked").symlink_to("deep/below")
+    assert command("review", "images", "--to", to, "--backbone", TOY).exit_code == 0
+    listed = read_table(Path(f"{to}.csv").absolute()).paths
+    assert {path.resolve() for path in listed} == {path.resolve() for path in described("images")}
+
+
+def test_a_table_of_release_0_9_reads_the_same():
+    """It has a mark only at the start of a name, so a mark in a path belongs to the file."""
+    marked = Path("images/flat/amber/a;\u2060=1.png").absolute()
+    plain = Path("images/flat/amber/a;=1.png").absolute()
+    Path("images/flat/amber/000.png").rename(marked)
+    Path("images/flat/blue/000.png").rename(plain)
+    rows = ["path,label", f"{marked},\u2060-ve", f"{plain},dog;=1"]
+    Path("old.csv").write_text("\r\n".join([*rows, ""]), encoding="utf-8-sig")
+    read = read_table(Path("old.csv"))
+    assert (tuple(read.paths), read.classes) == ((marked, plain), ("-ve", "dog;=1"))
 
 
 def test_a_truncated_image_is_left_out_and_a_rare_class_is_named(images):

@@ -68,7 +68,13 @@ def _suggestion(suspect: Suspect, separator: str) -> str:
 
 def _path_text(path: Path, folder: Path) -> str:
     try:
-        text = Path(os.path.relpath(path.parent.resolve(), folder.resolve()), path.name).as_posix()
+        text = Path(_way(folder, path.parent), path.name).as_posix()
     except ValueError:  # on another drive of Windows
         return path.as_posix()
     return text if text[0].isalpha() or text.startswith("../") else f"./{text}"
+
+
+def _way(start: Path, folder: Path) -> str:
+    """The relative path of a folder. It keeps links, unless `..` after a link would lead elsewhere."""
+    way = os.path.relpath(folder, start)
+    return way if (start / way).resolve() == folder.resolve() else os.path.relpath(folder.resolve(), start.resolve())
