@@ -8,6 +8,7 @@ from typing import Any
 import click
 
 from quorate.infra import logs
+from quorate.infra.formats.text_encoding import text_encoding
 from quorate.orchestrator.api.starting_message import print_starting
 from quorate.orchestrator.cli._prediction_output import print_csv, print_json, print_text
 from quorate.orchestrator.cli.options import FILE
@@ -28,15 +29,17 @@ __all__ = ["MAX_NAMED", "WIDEST_PATH", "predict"]
 @click.option(
     "--per",
     metavar="WHAT",
-    help="Give one answer per group: 'patient' (DICOM), 'folder', a pattern such as '{group}_*.png', or a column "
+    help="Give one answer per group: 'patient' (DICOM), 'folder', a pattern such as '{group}_*', or a column "
     "of --table.",
 )
 @click.option("--table", type=FILE, help="A table with the column that --per names.")
 @click.option("--path-column", default="path", show_default=True, metavar="NAME", help="Its column of file names.")
+@click.option("--encoding", type=text_encoding, metavar="NAME", help="Of a table that is not UTF-8: cp1252.")
 @MODEL
 def predict(
     adapter: str, images: tuple[Path, ...], top: int, texts: tuple[str, ...], as_json: bool, *,
-    as_csv: bool = False, per: str | None = None, table: Path | None = None, path_column: str = "path", **choice: Any,
+    as_csv: bool = False, per: str | None = None, table: Path | None = None, path_column: str = "path",
+    encoding: str | None = None, **choice: Any,
 ) -> None:  # fmt: skip
     """Print the likeliest classes of IMAGES (files or folders) by an ADAPTER (a run, an export or a file).
 
@@ -55,7 +58,7 @@ def predict(
 
     files = GivenImages(images)
     width = files.width()
-    group_of = grouping(files, per, table, path_column) if per else None
+    group_of = grouping(files, per, table, path_column, encoding) if per else None
     with opened_model(Wanted(adapter, **choice)) as opened:
         model = opened.classifier.among(texts)
     from quorate.orchestrator.use.predicting.ranking import has_labels  # noqa: PLC0415

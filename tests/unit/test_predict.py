@@ -86,9 +86,11 @@ def test_csv_has_a_row_for_every_image_with_the_numbers_of_json(predict):
 @pytest.mark.parametrize(
     "text", ["=1+1", "+1", "-1", "@SUM(A1)", " =1", "\t=1", "\r=1", "＝1", "a;=1", 'a;"=1', "a\n=1"]
 )
-def test_no_cell_is_a_formula_whichever_separator_a_spreadsheet_expects(text):
+@pytest.mark.parametrize("is_read_back", [False, True])
+def test_no_cell_is_a_formula_whichever_separator_a_spreadsheet_expects(text, is_read_back):
     for separator in ",;\t":
-        rows = csv.reader(io.StringIO(csv_line([text, text]), newline=""), delimiter=separator)
+        line = csv_line([text, text], is_read_back=is_read_back)
+        rows = csv.reader(io.StringIO(line, newline=""), delimiter=separator)
         assert not [cell for row in rows for cell in row if cell.lstrip().startswith(tuple("=+-@＝"))]
 
 
@@ -150,6 +152,36 @@ def test_a_pattern_names_the_groups(predict, pattern):
     assert sizes(predict("scans", "--per", pattern, "--json")) == {"ann": 3, "bob": 1}
 
 
+@pytest.mark.parametrize(
+    ("pattern", "names", "groups"),
+    [
+        ("{group}_*", "c7_left_1.png c7_right_1.png c8_left_1.png", {"c7": 2, "c8": 1}),
+        ("{group}_*", "C07_a.png c7.png c7_b.png", {"C07": 3}),
+        ("{group}{letter}.*", "7a.png 7b.png 8a.png", {"7": 2, "8": 1}),
+        ("{group}/{group}_*", "x/7_a.png x/7_b.png y/7_a.png", {"x/7": 2, "y/7": 1}),
+        ("{group}/*", "x/p1/1.png y/p1/1.png y/p2/1.png", {"p1": 2, "p2": 1}),
+        ("{group}/**", "Ann/ct/1.png ann/mr/deep/1.png bob/1.png", {"Ann": 2, "bob": 1}),
+        ("{owner}/{group}/*", "x/p1/1.png x/p1/2.png x/p2/1.png", {"p1": 2, "p2": 1}),
+        ("{group}\\*.png", "p1/1.png p1/2.png p2/1.png", {"p1": 2, "p2": 1}),
+    ],
+)
+def test_a_pattern_is_a_rule_of_groups_or_else_a_layout(predict, pattern, names, groups):
+    for name in names.split():
+        write(f"new/{name}", coloured("blue"))
+    assert sizes(predict("new", "--per", pattern, "--json")) == groups
+
+
+def test_a_rule_sees_the_folders_above_the_given_one(predict, monkeypatch):
+    monkeypatch.chdir("scans/ann")
+    assert sizes(predict(".", "--per", "{group}/*", "--json")) == {"ann": 3}
+
+
+def test_the_images_of_a_linked_folder_are_classified(predict):
+    write("archive/1.png", coloured("blue"))
+    Path("scans/cy").symlink_to("../archive")
+    assert sizes(predict("scans", "--per", "folder", "--json")) == {"scans/ann": 3, "scans/bob": 1, "scans/cy": 1}
+
+
 def test_dicom_files_are_grouped_by_patient_across_folders_and_other_images_stay_alone(predict):
     pixels = np.full((8, 8, 3), COLOURS["blue"], np.uint8)
     for name, patient in {"ct/1/IM1": "P-1", "ct/1/IM2": "P-2", "ct/2/IM1": "p-1", "ct/2/IM2": ""}.items():
@@ -191,6 +223,17 @@ def test_a_table_names_the_groups_by_path_name_or_id(predict):
     assert sizes(done) == {"7": 2, "8": 1, "scans/bob/bob_1.png": 1}
 
 
+def test_a_table_may_have_another_encoding(predict):
+    write("cases.csv", "path,case\nann_1,Müller\nann_2,MÜLLER\nann_3,Müller\nbob_1,Bob\n".encode("cp1252"))
+    done = predict("scans", "--table", "cases.csv", "--per", "case", "--encoding", "cp1252", "--json")
+    assert sizes(done) == {"Müller": 3, "Bob": 1}
+
+
+def test_a_row_that_spells_a_name_exactly_comes_before_a_similar_one(predict):
+    write("cases.csv", b"path,case\nANN-01.jpg,other\nann_1.png,A\nANN-02.jpg,A\nann_3.png,A\nbob 1,B\n")
+    assert sizes(predict("scans", "--table", "cases.csv", "--per", "case", "--json")) == {"A": 3, "B": 1}
+
+
 def test_an_unreadable_image_is_reported_and_its_group_is_answered_without_it(predict):
     write("scans/bob/cut.png", coloured("blue")[:40])
     done = predict("scans", "--per", "folder", "--json")
@@ -207,6 +250,8 @@ def test_an_unreadable_image_is_reported_and_its_group_is_answered_without_it(pr
         ("--per patient", "only DICOM files have a patient id"),
         ("--per {group}.jpg", "finds no group for any image"),
         ("--per {group}/{ward}", "which is none of"),
+        ("--per {group}/**/x.png", "finds no group for any image"),
+        ("--table t.csv --per case --encoding latin-99", "is not an encoding"),
         ("--table t.csv", "--table needs --per"),
         ("--table absent.csv --per case", "cannot read absent.csv"),
         ("--table t.csv --per cases", "did you mean 'case'"),

@@ -48,11 +48,23 @@ class NamePattern:
 
     def key(self, path: str) -> str:
         """The group of a path with forward slashes."""
+        return "/".join(words(text) for text, _ in self._parts(path))
+
+    def spelling(self, path: str) -> str:
+        """The group as the path writes it: `C_07` where the key is `c 7`."""
+        return "/".join(text for text, _ in self._parts(path))
+
+    def matches(self, path: str) -> bool:
+        """Whether no name of the path counts as a whole."""
+        return all(is_match for _, is_match in self._parts(path))
+
+    def _parts(self, path: str) -> list[tuple[str, bool]]:
+        """For each name with a `{group}`: the text that it gives, and whether it matches."""
         *folders, file = path.rsplit("/", len(self._names))
         *above, last = self._names
         pairs = zip(reversed(above), reversed(folders), strict=False)
         found = [_taken(pattern, name, name) for pattern, name in pairs if pattern.groups][::-1]
-        return "/".join([*found, _taken(last, file, stem(file))] if last.groups else found)
+        return [*found, _taken(last, file, stem(file))] if last.groups else found
 
     def _compile(self, name: str) -> re.Pattern[str]:
         fields = TOKEN.findall(name)
@@ -133,9 +145,9 @@ def stem(name: str) -> str:
     return start if extension.lower() in SUFFIXES else name
 
 
-def _taken(pattern: re.Pattern[str], name: str, otherwise: str) -> str:
+def _taken(pattern: re.Pattern[str], name: str, otherwise: str) -> tuple[str, bool]:
     found = pattern.fullmatch(name)
-    return words(" ".join(found.groups()) if found else otherwise)
+    return (" ".join(found.groups()), True) if found else (otherwise, False)
 
 
 def _tails(path: str) -> Iterator[str]:

@@ -325,7 +325,7 @@ def parse_cell(column: str, text: str, at: str) -> Any:
 def _renamed(listed: list[ListedImage], classes: Mapping[str, str], file: Path) -> list[ListedImage]:
     """The images with the given names for labels. Raises DataError for a name that is not a label."""
     labels = {image.label for image in listed}
-    names, renamed = _whole_numbers(labels), dict[str, str]()
+    names, renamed = whole_numbers(labels), dict[str, str]()
     for key, name in classes.items():
         label = matching_name(key, labels) or matching_name(f"{key}.0", labels)
         if label is not None:
@@ -333,9 +333,9 @@ def _renamed(listed: list[ListedImage], classes: Mapping[str, str], file: Path) 
         elif not matching_name(name, labels):  # else the labels have the right names already
             raise DataError(f"{file}: classes: {key!r} is not a label", hint=suggestion(key, sorted(labels)))
     names |= {label: renamed[whole] for label in labels if (whole := names.get(label, label)) in renamed}
-    domains = _whole_numbers({image.domain for image in listed})
-    clients = _whole_numbers({image.client for image in listed if image.client is not None})
-    groups = _whole_numbers({image.group for image in listed})
+    domains = whole_numbers({image.domain for image in listed})
+    clients = whole_numbers({image.client for image in listed if image.client is not None})
+    groups = whole_numbers({image.group for image in listed})
     if not (names or domains or clients or groups):
         return listed
     return [
@@ -349,7 +349,7 @@ def _renamed(listed: list[ListedImage], classes: Mapping[str, str], file: Path) 
     ]
 
 
-def _whole_numbers(names: Collection[str]) -> dict[str, str]:
+def whole_numbers(names: Collection[str]) -> dict[str, str]:
     """`1` for `1.0` if both occur: programs write a column of numbers with decimals as soon as one value is missing."""
     return {name: name[:-2] for name in names if re.fullmatch(r"-?[0-9]+\.0", name) and name[:-2] in names}
 

@@ -1,7 +1,7 @@
 """Takes the patients of DICOM files as groups, or their studies where the patient ids say nothing."""
 
 from collections import Counter, defaultdict
-from collections.abc import Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 from pathlib import Path
 
@@ -11,7 +11,7 @@ from quorate.workers.data.disjoint_sets import DisjointSets
 from quorate.workers.data.images import Images
 from quorate.workers.pixels.dicom import _Tags
 
-__all__ = ["NEVER_DICOM", "PLACEHOLDER", "patient_of", "with_patients"]
+__all__ = ["NEVER_DICOM", "PLACEHOLDER", "patient_finder", "patient_of", "with_patients"]
 
 PLACEHOLDER = (
     "all DICOM files of an owner have one patient id, so it is not used and a patient may be both trained and tested "
@@ -28,7 +28,7 @@ def with_patients(images: Images) -> Images:
     files, owners = [tags_of(path) for path in images.paths], images.clients or images.domains
     if not any(files):
         return images
-    ids = _patient_ids(files)
+    ids = list(map(reading, _patient_ids(files)))
     patients = _without_placeholders(ids, owners)
     studies = _studies(_without_placeholders([tags.study if tags else "" for tags in files], owners), patients)
     unknown = [i for i, tags in enumerate(files) if tags and not (patients[i] or studies[i])]
@@ -43,10 +43,40 @@ def with_patients(images: Images) -> Images:
     return replace(images, groups=groups, notes=(*images.notes, *_notes(patients, studies)))
 
 
+def patient_finder(paths: Iterable[Path]) -> Callable[[Path], str]:
+    """A function that names the patient of one of these files, or else its study, as `with_patients` would.
+
+    But a single id is not taken for a placeholder, because the files may really show one patient.
+    """
+    files = _two_of_each(filter(None, map(tags_of, paths)))
+    ids = _patient_ids(files)
+    own_studies = _without_placeholders([tags.study for tags in files], [""] * len(files))
+    studies = _studies(own_studies, list(map(reading, ids)))
+    names = {
+        _identity(tags): study.removeprefix("~") or patient
+        for tags, patient, study in zip(files, ids, studies, strict=True)
+    }
+    return lambda path: names.get(_identity(tags), "") if (tags := tags_of(path)) else ""
+
+
 def patient_of(path: Path) -> str:
     """The patient id of a DICOM file; empty for any other file."""
     tags = tags_of(path)
     return tags.patient if tags else ""
+
+
+def _two_of_each(files: Iterable[_Tags]) -> list[_Tags]:
+    """Two files of each patient and study are enough to tell which ids repeat, and need little memory."""
+    kept, counts = [], Counter[tuple[str, ...]]()
+    for tags in files:
+        counts[_identity(tags)] += 1
+        if counts[_identity(tags)] <= 2:
+            kept.append(tags)
+    return kept
+
+
+def _identity(tags: _Tags) -> tuple[str, ...]:
+    return tags.patient, tags.issuer, tags.study
 
 
 def _patient_ids(files: Sequence[_Tags | None]) -> list[str]:
@@ -58,7 +88,7 @@ def _patient_ids(files: Sequence[_Tags | None]) -> list[str]:
     def full_id(tags: _Tags) -> str:
         patient = reading(tags.patient)
         is_shared = patient and len(issuers[patient]) > 1 and "" not in issuers[patient]
-        return f"{patient} of {reading(tags.issuer)}" if is_shared else patient
+        return f"{tags.patient} of {tags.issuer}" if is_shared else tags.patient
 
     return [full_id(tags) if tags else "" for tags in files]
 
