@@ -1,0 +1,264 @@
+"""`init`, `evaluate`, `review` and `predict` find the same images, classes and patients in the same data.
+
+What a run reads by the file of `init` is compared with the data as they were drawn, and each other command with that.
+"""
+
+import csv
+import json
+import os
+import zlib
+from collections import Counter, defaultdict
+from pathlib import Path
+from unicodedata import normalize
+
+import numpy as np
+import pytest
+import yaml
+from PIL import Image
+
+from quorate.orchestrator.discovery.group_candidates import path_candidates
+from quorate.orchestrator.use.predicting.group_names import by_pattern
+from quorate.schemas.experiment import Data
+from quorate.workers.data.owners import read_images
+from tests.support.layouts import expand, found, photos, table, texts
+from tests.support.scans import scans
+from tests.support.serving import TOY, run
+from tests.support.site_federation import command
+
+__all__ = ["run"]
+
+VALUES = {"c": ("amber", "blue"), "p": range(1, 7), "i": range(2)}
+IMAGES, PATIENTS = 24, 12
+
+
+@pytest.fixture(autouse=True)
+def in_a_new_folder(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+
+
+def draw(template, **values):
+    photos(template, **VALUES | values)
+
+
+def draw_alike(template, **values):
+    """The images of a patient are alike, so that `init` finds the patients by their pictures."""
+    for line in expand(f"{template}|{{c}}{{p}}", **VALUES | values):
+        path, patient = line.split("|")
+        picture = np.random.default_rng(zlib.crc32(patient.encode())).integers(0, 200, (8, 8, 3))
+        noise = np.random.default_rng(zlib.crc32(path.encode())).integers(0, 50, (8, 8, 3))
+        Path(path).parent.mkdir(parents=True, exist_ok=True)
+        Image.fromarray((picture + noise).astype(np.uint8)).resize((32, 32)).save(path)
+
+
+def rows(file, header, *templates, **values):
+    table(file, header, *templates, **VALUES | values)
+
+
+def absolute(path):
+    return Path(os.path.abspath(path))
+
+
+def partition(paths, groups):
+    """The sets of images of one patient. An image without a group is alone."""
+    members = defaultdict(set)
+    for path, group in zip(paths, groups or [""] * len(paths), strict=True):
+        members[group or path].add(path)
+    return set(map(frozenset, members.values()))
+
+
+def described(images):
+    """The class of each image, and the patients."""
+    paths = list(map(absolute, images.paths))
+    labels = [images.classes[label] for label in images.labels]
+    return dict(zip(paths, labels, strict=True)), partition(paths, images.groups)
+
+
+def answer_of(*words):
+    done = command(*map(str, words), "--json", "--plugin", TOY)
+    assert done.exit_code == 0, (done.output, done.exception)
+    return json.loads(done.stdout)
+
+
+def amber(answer):
+    return next(one["probability"] for one in answer["top"] if one["class"] == "amber")
+
+
+def assert_predict_agrees(run, labels, patients, per):
+    """Returns the images that the model gets wrong. The mean answer of a group shows which images are in it."""
+    answers = answer_of("predict", run, "data")["images"]
+    assert sorted(absolute(one["image"]) for one in answers) == sorted(labels)
+    answers = {absolute(one["image"]): one for one in answers}
+    if per:
+        assert len(set(map(amber, answers.values()))) == len(answers)
+        groups = answer_of("predict", run, "data", "--per", *per)["groups"]
+        means = sorted((np.mean([amber(answers[path]) for path in own]), len(own)) for own in patients)
+        assert np.array(sorted((amber(one), one["images"]) for one in groups)) == pytest.approx(np.array(means))
+    return {path for path, one in answers.items() if one["top"][0]["class"] != labels[path]}
+
+
+def assert_evaluate_agrees(run, labels, patients, wrong, words):
+    evaluation = answer_of("evaluate", run, *words)
+    scores = evaluation["scores"]
+    assert Counter({one["name"]: one["images"] for one in scores["classes"]}) == Counter(labels.values())
+    assert scores["groups"] == len(patients)
+    mistakes = {absolute(one["image"]): one["labels"] for one in evaluation["mistakes"]}
+    assert mistakes == {path: [labels[path]] for path in wrong}
+
+
+def assert_review_agrees(labels, patients, words):
+    """Also a run that reads the review's table."""
+    done = command("review", *words, "--to", "found", "--backbone", TOY, "--pictures", "1")
+    assert done.exit_code == 0, (done.output, done.exception)
+    with open("found.csv", encoding="utf-8-sig", newline="") as file:
+        assert len(list(csv.DictReader(file))) == len(labels)
+    advised = yaml.safe_load(done.stdout[done.stdout.index("  data:") :])["data"]
+    assert described(read_images(Data(**advised), Path("cache"))) == (labels, patients)
+
+
+def assert_all_agree(run, *words, per=(), images=IMAGES, patients=PATIENTS):
+    """words: what the first three commands are given. `predict` gets the folder `data`, and `--per` with `per`.
+
+    Returns the parameters that `init` has written.
+    """
+    written = found(*words)
+    labels, groups = described(written.images)
+    assert (len(labels), len(groups)) == (images, patients if per else images), written.said
+    wrong = assert_predict_agrees(run, labels, groups, per)
+    assert_evaluate_agrees(run, labels, groups, wrong, words)
+    assert_review_agrees(labels, groups, words)
+    return written.params
+
+
+@pytest.mark.parametrize(
+    "template",
+    ["data/{c}/{p}{i}.png", "data/{o}/{c}/{p}{i}.JPG", "data/{s}/{c}/{s}{p}{i}.Png", "data/{c}_{p}{i}.png"],
+)
+@pytest.mark.slow
+def test_folders(run, template):
+    draw(template)
+    assert_all_agree(run, "data", images=len(expand(template, **VALUES)))
+
+
+@pytest.mark.parametrize("words", [(), ("--layout", "{class}/*")], ids=["found", "given"])
+def test_what_is_no_image(run, words):
+    draw("data/{c}/{p}{i}.png")
+    draw("data/{name}", name=["amber/._10.png", "blue/.hidden.png", ".trash/1.png", "__MACOSX/amber/1.png"])
+    texts("data/{name}", name=["README.md", "amber/10.json", "blue/Thumbs.db", "blue/9.png.part", "blue/@eaDir/1.png"])
+    assert_all_agree(run, "data", *words)
+
+
+def test_links_to_folders_and_files(run):
+    draw("data/amber/{p}{i}.png")
+    draw("archive/{p}{i}.png")
+    Path("data/blue").symlink_to("../archive")
+    Path("data/amber/10.png").rename("far.png")
+    Path("data/amber/10.png").symlink_to("../../far.png")
+    assert_all_agree(run, "data")
+
+
+@pytest.mark.parametrize(
+    ("link", "target"), [("amber/up", ".."), ("here", "."), ("amber/loop", "loop"), ("amber/gone", "nowhere")]
+)
+def test_links_that_lead_nowhere(run, link, target):
+    draw("data/{c}/{p}{i}.png")
+    Path("data", link).symlink_to(target)
+    assert_all_agree(run, "data")
+
+
+@pytest.mark.parametrize(
+    ("template", "rule"),
+    [
+        ("data/{c}/{c}{p}_{side}_1.png", "{group}_*"),
+        ("data/{c}/{c}{p}{letter}.png", "{group}{letter}.*"),
+        ("data/{c}/my_{c}_{p}_frame{i}.png", "{group}_frame*"),
+        ("data/{c}/{p}_{side}.png", "{group}/{group}_*"),
+    ],
+)
+@pytest.mark.slow
+def test_the_rule_that_init_writes(run, template, rule):
+    draw_alike(template, side=("left", "right"), letter="ab")
+    assert assert_all_agree(run, "data", per=[rule])["groups"] == [rule]
+
+
+@pytest.mark.slow
+def test_every_rule_that_init_can_write_gives_the_groups_of_training():
+    names = ["c7_left_1", "C07_right_1", "c7", "7a", "7b", "v-1-frame2", "v-1-frame3", "x (1)", "x (2)", "s.rf.1", "_"]
+    draw("data/{c}/{o}/{name}.png", name=names)
+    paths = [path.as_posix() for path in sorted(Path("data").absolute().rglob("*.png"))]
+    rules = [candidate.rule for candidate in path_candidates(paths)]
+    assert {"{group}_*", "{group}{letter}.*", "{group}/{group}/{group}({number}).*", "{group}/*/*"} <= set(rules)
+    for rule in rules:
+        params = {"root": Path("data").absolute(), "layout": ["{class}/*/*"], "groups": rule}
+        labels, patients = described(read_images(Data(params=params), Path("cache")))
+        group_of = by_pattern(rule, [Path("data")])
+        assert partition(labels, [group_of(path.relative_to(Path.cwd())) for path in labels]) == patients, rule
+
+
+@pytest.mark.parametrize(
+    ("template", "layout", "per"),
+    [
+        ("data/{c}/{c}{p}/{i}.png", "{class}/{group}/*", "folder"),
+        ("data/{c}/{c}{p}/{i}.png", "{class}/{group}/*", "{class}/{group}/*"),
+        ("data/{c}{p}/{c}/visit{i}/1.png", "{group}/{class}/**", "{group}/**"),
+        ("data/{c}/{c}{p}{i}/1.png", "{class}/{group}/*", "{group}/*"),
+    ],
+)
+def test_patients_in_a_layout(run, template, layout, per):
+    draw(template, **({"i": "xX"} if "{p}{i}" in template else {}))
+    assert_all_agree(run, "data", "--layout", layout, per=[per])
+
+
+@pytest.mark.parametrize(
+    "tags",
+    [
+        {"PatientID": "{c}{p}"},
+        {"PatientID": "{p}", "IssuerOfPatientID": "{c}"},
+        {"PatientID": "", "StudyInstanceUID": "{c}{p}"},
+        {"PatientID": "{c}{p}-{i}", "StudyInstanceUID": "{c}{p}"},
+    ],
+    ids=["ids", "issuers", "no ids", "an id for each file"],
+)
+def test_dicom_files_without_an_extension(run, tags):
+    scans("data/{c}/IM{p}{i}", **VALUES, **tags)
+    assert_all_agree(run, "data", per=["patient"])
+
+
+@pytest.mark.parametrize(
+    "name",
+    [
+        "data/Süd/{c}{p}{i}.png",
+        ".\\data\\Süd\\{c}{p}{i}.png",
+        normalize("NFD", "data/Süd/{c}{p}{i}.png"),
+        "{c}{p}{i}.png",
+        " {c}{p}{i} ",
+        "SÜD/{c}{p}{i}.PNG",
+    ],
+    ids=["path", "backslashes", "decomposed", "name", "id", "case"],
+)
+def test_how_a_table_names_its_images(run, name):
+    draw("data/Süd/{c}{p}{i}.png")
+    rows("labels.csv", "path;label;patient", f"{name};{{c}};{{c}}{{p}}")
+    words = ["labels.csv", "--column", "group=patient"]
+    assert_all_agree(run, *words, per=["patient", "--table", "labels.csv"])
+
+
+@pytest.mark.parametrize(
+    ("one", "other"),
+    [("Zoë {p}", "ZOË  {p}"), ("Zoë {p}", normalize("NFD", "Zoë {p}")), ("{p}", "{p}.0"), ("a;={p}", "a;={p}")],
+    ids=["case and spaces", "decomposed", "decimals", "formula"],
+)
+def test_how_a_table_names_its_patients(run, one, other):
+    templates = [f"data/{{p}}{i}.png,{{c}},{name}" for i, name in enumerate([one, other])]
+    patients = {"amber": range(1, 7), "blue": range(7, 13)}
+    draw("data/{p}{i}.png", p=range(1, 13))
+    lines = [line for c, p in patients.items() for template in templates for line in expand(template, c=[c], p=p)]
+    rows("labels.csv", "path,label,patient", *lines)
+    assert_all_agree(run, "labels.csv", "--column", "group=patient", per=["patient", "--table", "labels.csv"])
+
+
+@pytest.mark.parametrize("name", ["{c}_{p}_0{i}.png", "{c}-{p}-{i}", "{c}_{p}_0{i}.tif"])
+def test_patients_in_a_second_table(run, name):
+    draw("data/{c}/{c}_{p}_0{i}.png")
+    rows("data/slides.csv", "file,slide", f"{name},{{c}}{{p}}")
+    params = assert_all_agree(run, "data", per=["slide", "--table", "data/slides.csv", "--path-column", "file"])
+    assert params["groups"] == [{"table": "slides.csv", "image": ["file"], "column": "slide"}]
