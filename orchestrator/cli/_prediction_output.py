@@ -2,13 +2,15 @@
 
 import json
 import textwrap
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
+from itertools import chain, islice
 from typing import TYPE_CHECKING, Any
 
 import click
 
 from quorate.infra.formats.safe_csv import BYTE_ORDER_MARK, Cell, csv_line
 from quorate.orchestrator.formatting import counted, percent, plain, print_error
+from quorate.orchestrator.use.predicting.given_images import AHEAD, column_width
 from quorate.schemas._prediction import GroupPrediction
 from quorate.schemas.adapter import AdapterFacts
 
@@ -36,6 +38,13 @@ def print_text(rows: Iterable["Row"], facts: AdapterFacts, width: int) -> None:
         if flagged := [f"{count:,} {flag}" for flag in FLAGS if (count := getattr(result, f"{flag}_images", 0))]:
             cells.append(f"({', '.join(flagged)})")
         click.echo("  ".join(cells))
+
+
+def print_group_text(rows: Iterator["Row"], facts: AdapterFacts) -> None:
+    """Like `print_text`. The first groups set the width."""
+    first = list(islice(rows, AHEAD))
+    names = (name for name, result in first if not isinstance(result, str))
+    print_text(chain(first, rows), facts, column_width(names))
 
 
 def print_csv(rows: Iterable["Row"], *, top: int, has_labels: bool, is_grouped: bool) -> None:

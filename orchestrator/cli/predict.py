@@ -1,7 +1,6 @@
 """`quorate predict`: the likeliest classes of image files, by the result of a run."""
 
 import sys
-from itertools import chain, islice
 from pathlib import Path
 from typing import Any
 
@@ -10,11 +9,11 @@ import click
 from quorate.infra import logs
 from quorate.infra.formats.text_encoding import text_encoding
 from quorate.orchestrator.api.starting_message import print_starting
-from quorate.orchestrator.cli._prediction_output import print_csv, print_json, print_text
+from quorate.orchestrator.cli._prediction_output import print_csv, print_group_text, print_json, print_text
 from quorate.orchestrator.cli.options import FILE
 from quorate.orchestrator.cli.result_options import MODEL, MODEL_NAME, opened_model
 from quorate.orchestrator.storage.model_lookup import Wanted
-from quorate.orchestrator.use.predicting.given_images import AHEAD, MAX_NAMED, WIDEST_PATH, GivenImages, column_width
+from quorate.orchestrator.use.predicting.given_images import MAX_NAMED, WIDEST_PATH, GivenImages
 
 __all__ = ["MAX_NAMED", "WIDEST_PATH", "predict"]
 
@@ -70,9 +69,7 @@ def predict(
     elif as_csv:
         print_csv(rows, top=min(top, len(model.facts.classes)), has_labels=has_labels(model), is_grouped=bool(per))
     elif per:
-        first = list(islice(rows, AHEAD))
-        names = (name for name, result in first if not isinstance(result, str))
-        print_text(chain(first, rows), model.facts, column_width(names))
+        print_group_text(rows, model.facts)
     else:
         print_text(rows, model.facts, width)
     files.print_left_out()
