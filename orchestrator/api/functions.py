@@ -146,9 +146,10 @@ def compare(runs: str | Path | Result | Iterable[str | Path | Result]) -> Compar
 
     Raises ConfigError, also if scipy is missing.
     """
+    logs.set_up_library()
     require_extra("a comparison", "scipy")
     several = [runs] if isinstance(runs, str | Path | Result) else runs
-    results = [run if isinstance(run, Result) else load(run) for run in several]
+    results = [run if isinstance(run, Result) else _load_run(run) for run in several]
     if not results:
         raise ConfigError("there is nothing to compare", hint="name at least one run")
     if any(result.is_best for result in results):
@@ -161,6 +162,10 @@ def compare(runs: str | Path | Result | Iterable[str | Path | Result]) -> Compar
             )
     journals = {name: read_journal(folder) for name, folder in folders.items()}
     return Comparison(comparison.compare(journals), journals)
+
+
+def _load_run(run: str | Path) -> Result:
+    return Result(find_result(Wanted(str(run)), needs_run=True).file)
 
 
 @python_hints()

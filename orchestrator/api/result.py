@@ -372,7 +372,8 @@ class Result:
         """Raises ConfigError if the folder holds another result by now."""
         if _identity(self._read_stored()) != _identity(self._stored):
             message = f"this result is version {self.version} of {self.name}, whose files have been replaced"
-            raise ConfigError(message, hint=f"quorate.load({self.name!r}) reads the new ones")
+            name = self.name if self._has_scores else str(self._file)
+            raise ConfigError(message, hint=f"quorate.load({name!r}) reads the new ones")
 
     @cached_property
     def _classifier(self) -> "Classifier":

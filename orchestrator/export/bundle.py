@@ -19,7 +19,7 @@ from quorate.orchestrator.storage.run_folder import read_report
 from quorate.orchestrator.storage.snapshots import is_snapshot
 from quorate.orchestrator.use import backbone_copy
 from quorate.orchestrator.use.client_model import CLIENTS, has_personal_models, personal_adapters
-from quorate.orchestrator.use.open_model import Opened, open_file
+from quorate.orchestrator.use.open_model import Opened, open_file, site_weights
 from quorate.orchestrator.use.result_lookup import find_result
 from quorate.schemas.adapter import AdapterFacts
 from quorate.schemas.base import Choice
@@ -125,7 +125,7 @@ def export(
 ) -> str:  # fmt: skip
     """For programs of earlier releases: `export_file` with the name or the folder of a run."""
     wanted = Wanted(str(run), None, best, client, site, error_rate, group, weights, plugins)
-    return export_file(find_result(wanted).file, wanted, to, onnx=onnx)
+    return export_file(find_result(wanted, needs_run=True).file, wanted, to, onnx=onnx)
 
 
 @standard_settings()
@@ -144,7 +144,7 @@ def export_file(file: Path, wanted: Wanted, to: Path, *, onnx: bool = False, sin
         raise ConfigError(f"{to} exists already", hint="name a new folder")
     if onnx:
         onnx_model.require_libraries()
-    with settings.weights_beside(wanted.site):
+    with site_weights(wanted):
         return _export_opened(open_file(file, wanted), to, onnx=onnx, single_output=single_output)
 
 

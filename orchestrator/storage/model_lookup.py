@@ -12,16 +12,24 @@ from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from quorate.infra import settings
+from quorate.infra.safetensors_header import read_metadata
 from quorate.orchestrator.storage import kept_versions, keys, run_folder, snapshots
 from quorate.orchestrator.storage.journal import read_ends
 from quorate.orchestrator.storage.run_folder import ADAPTER, BEST, FOLDER, adapter_in, is_of_run_folder
 from quorate.orchestrator.storage.snapshots import Snapshot, StoredRun
-from quorate.schemas.errors import BlobError, ConfigError, SettingsError
+from quorate.schemas.errors import BlobError, CodecError, ConfigError, SettingsError
 from quorate.schemas.validation_errors import shorten, suggestion
 from quorate.workers.governance.kept_results import KeptResults
 from quorate.workers.governance.site_file import site_here
+
+if TYPE_CHECKING:
+    from quorate.workers.inference.adapter_file import Adapter
+
+LONGEST_NAME = 300
+"""Characters of a name that a message shows."""
 
 
 @dataclass(frozen=True)
@@ -46,35 +54,44 @@ Place = Callable[[Wanted], Path | Snapshot | None]
 """Looks for a run by its name. Returns None if it has no such run, and raises ConfigError if it lacks the version."""
 
 
-def find_model(wanted: Wanted, base: Path = Path(), *, store_first: bool = False) -> Path | Snapshot:
+def find_model(
+    wanted: Wanted, base: Path = Path(), *, store_first: bool = False, needs_run: bool = False
+) -> Path | Snapshot:
     """The model that is wanted. Raises ConfigError, also for a name with two meanings, and BlobError.
 
     base: where a relative path starts. store_first: prefer the whole run in the store to what this site has kept of it.
+    needs_run: the caller cannot use an export, so one with the name of a run is no second meaning.
     """
     places = (in_store, _at_site) if store_first else (_at_site, in_store)
-    if found := search(wanted, base, places):
+    if found := search(wanted, base, places, needs_run=needs_run):
         return found
     raise _not_found(wanted, base)
 
 
-def search(wanted: Wanted, base: Path = Path(), places: Sequence[Place] = ()) -> Path | Snapshot | None:
+def search(
+    wanted: Wanted, base: Path = Path(), places: Sequence[Place] = (), *, needs_run: bool = False
+) -> Path | Snapshot | None:
     """As `find_model`, but None if there is no such model. places: where to look for a run that is not in `runs/`."""
     shortened = _without_suffix(wanted)
     if shortened.best and shortened.version is not None:
         raise ConfigError("give either a version or --best")
     run = replace(shortened, run=_run_name(shortened.run))
     for path in (wanted, shortened):
-        if file := adapter_in(base / os.path.expanduser(path.run)):
-            return _path_or_run(file, path, run, places)
+        if not (file := adapter_in(base / os.path.expanduser(path.run))):
+            continue
+        if needs_run and not is_of_run_folder(file):
+            return _of_run(run, places) or file
+        return _version_at(file, path) if _is_written_as_path(path.run) else _path_or_run(file, path, run, places)
     return _of_run(run, places)
 
 
 def _without_suffix(wanted: Wanted) -> Wanted:
     """The same, with `@VERSION` or `@best` turned into an option."""
+    run, _, suffix = wanted.run.rpartition("@")
+    if run and suffix == "best":
+        return replace(wanted, run=run, best=True)
     if wanted.version is not None:
         return wanted
-    if wanted.run.endswith("@best"):
-        return replace(wanted, run=wanted.run.removesuffix("@best"), best=True)
     run, version = snapshots.split_version(wanted.run)
     return replace(wanted, run=run, version=version)
 
@@ -91,23 +108,25 @@ def _is_written_as_path(name: str) -> bool:
 
 def _path_or_run(file: Path, path: Wanted, run: Wanted, places: Sequence[Place]) -> Path | Snapshot:
     """The model of a name that is a path, and may be a run too. Of two equal models it is the run's, for its scores."""
-    if _is_written_as_path(path.run):
-        return _version_at(file, path)
-    of_run = None
-    with suppress(ConfigError, BlobError):
-        of_run = _of_run(run, [place for place in places if place is not in_store or _is_store_local()])
-    if of_run is None:
-        return _version_at(file, path)
-    try:
-        of_path = _version_at(file, path)
-    except ConfigError:
+    nearby = [place for place in places if place is not in_store or _is_store_local()]
+    newest = replace(run, version=None, best=False)
+    if not (_if_found(_of_run, newest, nearby) and _holds_model(file)):
+        return _if_found(_of_run, run, nearby) or _version_at(file, path)
+    of_run, of_path = _if_found(_of_run, run, nearby), _if_found(_version_at, file, path)
+    if of_run and (of_path is None or _identity(of_path, run) == _identity(of_run, run)):
         return of_run
-    is_adapter = file.suffix == ".safetensors" and file.is_file()
-    if is_adapter and _identity(of_path, run.group) != _identity(of_run, run.group):
-        name = Path(path.run).as_posix()
-        hint = f"write ./{name} for the path, or {FOLDER}/{name} for the run"
-        raise ConfigError(f"{name!r} is both a path and a run, and their models differ", hint=hint)
-    return of_run
+    if of_run is None and (of_path is None or _adapter(of_path).facts.run == run.run):
+        return of_path or _version_at(file, path)
+    name = Path(path.run).as_posix()
+    hint = f"write ./{name} for the path, or {FOLDER}/{name} for the run"
+    raise ConfigError(f"{name!r} is both a path and a run, and their models differ", hint=hint)
+
+
+def _if_found(find: Callable[..., Path | Snapshot | None], *arguments: object) -> Path | Snapshot | None:
+    """What one meaning of a name gives, or None if it lacks the version or cannot be read."""
+    with suppress(ConfigError, BlobError):
+        return find(*arguments)
+    return None
 
 
 def _is_store_local() -> bool:
@@ -115,20 +134,36 @@ def _is_store_local() -> bool:
     return settings.read().blobs.startswith("file:")
 
 
-def _identity(model: Path | Snapshot, group: str | None) -> object:
-    """All that decides the answers of a model. A file that cannot be read equals only itself."""
-    from quorate.workers.inference.adapter_file import of_group, read_adapter  # noqa: PLC0415
+def _holds_model(file: Path) -> bool:
+    """Whether a file is an adapter, or is named like one. Any other file may have the name of a run by chance."""
+    with suppress(OSError, CodecError):
+        return "sha256" in read_metadata(file)
+    return file.suffix == ".safetensors" and file.is_file()
 
-    try:
-        adapter = model.adapter() if isinstance(model, Snapshot) else read_adapter(model)
-    except ConfigError:
-        return model.resolve() if isinstance(model, Path) else model
+
+def _adapter(model: Path | Snapshot) -> "Adapter":
+    return model.adapter() if isinstance(model, Snapshot) else run_folder.checked_adapter(model)
+
+
+def _identity(model: Path | Snapshot, wanted: Wanted) -> object:
+    """All that decides the answers of a model; None for a run without one. Raises ConfigError for a damaged file."""
+    from quorate.workers.inference.adapter_file import of_group, shared_part  # noqa: PLC0415
+    from quorate.workers.tensors import fingerprint  # noqa: PLC0415
+
+    if isinstance(model, Path) and not model.is_file():
+        return None
+    adapter = _adapter(model)
     with suppress(ConfigError):
-        adapter = of_group(adapter, group)
-    return adapter.facts.model_dump(include={"sha256", "backbone_fingerprint", "classes", "thresholds", "doubt"})
+        adapter = of_group(adapter, wanted.group or adapter.facts.groups.get(wanted.client or ""))
+    facts = adapter.facts
+    if wanted.client and facts.client in (None, wanted.client):  # a run keeps the client's own tensors elsewhere
+        return facts.run, facts.version, fingerprint(shared_part(adapter))
+    return facts.sha256, facts.backbone_fingerprint, facts.classes, facts.thresholds, facts.doubt
 
 
 def _of_run(wanted: Wanted, places: Sequence[Place]) -> Path | Snapshot | None:
+    if os.path.isabs(wanted.run) or ".." in Path(wanted.run).parts:
+        return None
     if file := adapter_in(FOLDER / wanted.run):
         return _version_at(file, wanted)
     for place in places:
@@ -218,4 +253,4 @@ def _not_found(wanted: Wanted, base: Path) -> ConfigError:
     elif site := site_here(wanted.site):
         hint = suggestion(name, KeptResults(site.private).runs())
         return ConfigError(f"this site has no result of run {shorten(name)!r}", hint=hint)
-    return ConfigError(f"there is no run, export or adapter file {name!r}", hint=hint)
+    return ConfigError(f"there is no run, export or adapter file {name[:LONGEST_NAME]!r}", hint=hint)

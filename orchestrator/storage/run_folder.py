@@ -236,17 +236,19 @@ def _expected_facts(file: Path) -> dict[str, Any]:
 # Programs of earlier releases call the following functions with the name of a run or a path.
 
 
-def find_adapter(path: Path) -> Path:
+def find_adapter(path: Path, *, needs_run: bool = False) -> Path:
     """The adapter file that `model_lookup` finds on this disk, or else the path itself. Raises ConfigError."""
     from quorate.orchestrator.storage.model_lookup import Wanted, search  # noqa: PLC0415
 
-    found = search(Wanted(str(path)))
-    return found if isinstance(found, Path) else path
+    if not (on_disk := adapter_in(path) or adapter_in(FOLDER / path)):
+        return path
+    found = search(Wanted(str(path)), needs_run=needs_run)
+    return found if isinstance(found, Path) else on_disk
 
 
 def find_folder(run: str) -> Path:
     """The folder of a run's result. Raises ConfigError."""
-    if not is_of_run_folder(file := find_adapter(Path(run))):
+    if not is_of_run_folder(file := find_adapter(Path(run), needs_run=True)):
         hint = f"{FOLDER}/NAME holds one; quorate runs lists them"
         raise ConfigError(f"there is no result of run {run!r} here", hint=hint)
     return file.parent

@@ -117,7 +117,8 @@ def find_version(run: str, version: int, client: str | None = None) -> "Path | S
     """For programs of earlier releases: a version as `model_lookup` finds it on this disk or in the store."""
     from quorate.orchestrator.storage import model_lookup  # noqa: PLC0415
 
-    return model_lookup.search(model_lookup.Wanted(run, version, client=client), places=[model_lookup.in_store])
+    wanted = model_lookup.Wanted(run, version, client=client)
+    return model_lookup.search(wanted, places=[model_lookup.in_store], needs_run=True)
 
 
 @dataclass(frozen=True)

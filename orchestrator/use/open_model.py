@@ -1,13 +1,13 @@
 """Opens a run, an export or an adapter file as a classifier. Every command and every function that uses one does so."""
 
 from collections.abc import Collection, Iterator
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager
 from dataclasses import dataclass, replace
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from quorate.infra import settings
-from quorate.orchestrator.storage import run_folder
+from quorate.orchestrator.storage import run_folder, snapshots
 from quorate.orchestrator.storage.journal import read_journal
 from quorate.orchestrator.storage.model_lookup import Wanted
 from quorate.orchestrator.use import backbone_copy
@@ -58,18 +58,26 @@ def open_model(wanted: Wanted) -> Iterator[Opened]:
 def open_file(file: Path, wanted: Wanted) -> Opened:
     """The model in the adapter file that `find_result` has found. Raises ConfigError."""
     adapter = _with_error_rate(adapter_for(file, wanted), wanted.error_rate, file.parent)
-    with settings.weights_beside(wanted.site):
+    with site_weights(wanted):
         model = _classifier(adapter, file.parent, wanted)
     return Opened(model, adapter, file, wanted, tuple(_notes(model, wanted.plugins)))
 
 
+def site_weights(wanted: Wanted) -> AbstractContextManager[None]:
+    """In the block, the folder `weights` beside the wanted site.yaml is the default one, if it exists."""
+    has_weights = wanted.site and (wanted.site.parent / "weights").is_dir()
+    return settings.weights_beside(wanted.site if has_weights else None)
+
+
 def _classifier(adapter: Adapter, folder: Path, wanted: Wanted) -> Classifier:
-    """With the weights of the run, or else with the copy in the export."""
+    """With the weights of the run, or else with the copy in the export, or in one that has the name of the run."""
     cache = settings.read().cache
     try:
         return classifier(with_weights(adapter, wanted.weights), cache, wanted.plugins)
     except WeightsUnavailable:
-        if wanted.weights or (on_copy := backbone_copy.on_copy(adapter, folder)) is None:
+        namesake = Path(snapshots.split_version(folder.name)[0])
+        on_copy = backbone_copy.on_copy(adapter, folder) or backbone_copy.on_copy(adapter, namesake)
+        if wanted.weights or on_copy is None:
             raise
         return classifier(on_copy, cache, wanted.plugins)
 

@@ -28,9 +28,12 @@ class Found:
         return path / (run_folder.BEST if self.best else run_folder.ADAPTER) if path.is_dir() else path
 
 
-def find_result(wanted: Wanted, parent: Path = run_folder.FOLDER) -> Found:
-    """The model that is wanted. parent: where its folder is made, if it has none. Raises ConfigError, BlobError."""
-    found = find_model(wanted)
+def find_result(wanted: Wanted, parent: Path = run_folder.FOLDER, *, needs_run: bool = False) -> Found:
+    """The model that is wanted. Raises ConfigError, BlobError.
+
+    parent: where its folder is made, if it has none. needs_run: as for `find_model`.
+    """
+    found = find_model(wanted, needs_run=needs_run)
     if isinstance(found, Snapshot):
         return _written(found, parent)
     if run_folder.is_of_run_folder(found):

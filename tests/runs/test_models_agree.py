@@ -56,7 +56,7 @@ MODELS = {
         *map(Name, ("exported", "./exported", "exported@12", "exported/adapter.safetensors", "lone.safetensors")),
     ],
     "best": [Name("joint", {"best": True}), *map(Name, ("joint@best", "runs/joint/best.safetensors"))],
-    "earlier": [Name("joint", {"version": 10}), Name("joint@10"), Name("runs/joint@10")],
+    "earlier": [Name("joint", {"version": 0}), Name("joint@0"), Name("runs/joint@0")],
     "visitors": [*(Name(name, {"group": "visitors"}) for name in ("joint", "exported")), Name("exported/visitors")],
     "adapted": [Name("joint", {"client": "flat-0"})],
     "personal": [Name("alone", {"client": "flat-0"}), Name("each", {"client": "flat-0"}), Name("each/clients/flat-0")],
@@ -251,7 +251,7 @@ def namesake(request):
 def test_a_name_with_two_meanings_is_refused_and_each_can_be_named(kind, name, expected, namesake):
     namesake(name.name, "runs/joint/best.safetensors")
     cure = f"write ./{name.name} for the path, or runs/{name.name} for the run"
-    for first, *rest in (("predict", "new"), ("evaluate", "new"), ("serve", "--port", "0"), ("export", "--to", "out")):
+    for first, *rest in (("predict", "new"), ("evaluate", "new"), ("serve", "--port", "0")):
         assert cure in refusal(first, *name.words, *rest)
     with pytest.raises(ConfigError, match=cure):
         quorate.load(name.name, **name.options)
@@ -261,11 +261,51 @@ def test_a_name_with_two_meanings_is_refused_and_each_can_be_named(kind, name, e
 
 def test_start_from_and_the_functions_of_earlier_releases_refuse_it_too(expected, namesake):
     namesake("joint", "runs/joint/best.safetensors")
-    for call in (started_from, run_folder.find_folder, lambda name: run_folder.find_adapter(Path(name))):
+    for call in (started_from, lambda name: run_folder.find_adapter(Path(name))):
         with pytest.raises(ConfigError, match="both a path and a run"):
             call("joint")
     assert (started_from("./joint"), started_from("runs/joint")) == (expected["best"][0], expected["last"][0])
-    assert "wrote" in command("report", "joint", "--html", "--pictures", "new").stderr  # it only takes runs
+
+
+def test_what_only_takes_runs_is_not_disturbed_by_an_export_of_that_name(expected, namesake, tmp_path):
+    namesake("joint", "runs/joint/best.safetensors")
+    printed("export", "joint", "--to", str(tmp_path / "export"))
+    assert predicted(Name(str(tmp_path / "export")))[0] == expected["last"][0]
+    assert "joint" in str(quorate.compare(["joint"]))
+    assert run_folder.find_folder("joint") == Path("runs/joint")
+    assert "wrote" in command("report", "joint", "--html", "--pictures", "new").stderr
+
+
+def test_the_export_of_another_run_does_not_supply_a_version_that_the_run_lacks(namesake):
+    namesake("alone", "exported/adapter.safetensors")
+    assert "both a path and a run" in refusal("predict", "alone@12", "new")
+
+
+def test_the_export_of_a_client_is_that_client_s_model_in_the_run(expected, namesake):
+    namesake("alone", "each/clients/flat-0/adapter.safetensors")
+    assert predicted(Name("alone", {"client": "flat-0"}))[0] == expected["personal"][0]
+    for options in ([], ["--client", "noisy-0"]):
+        assert "both a path and a run" in refusal("predict", "alone", "new", *options)
+
+
+def test_a_damaged_export_with_the_name_of_a_run_is_called_damaged(namesake):
+    namesake("joint", "exported/adapter.safetensors")
+    Path("joint/adapter.safetensors").write_bytes(Path("lone.safetensors").read_bytes()[:-9])
+    assert "joint/adapter.safetensors is not an adapter" in refusal("predict", "joint", "new")
+
+
+def test_an_export_with_the_name_of_its_run_lends_it_the_backbone(expected, request):
+    Path("vit").rename("gone")
+    request.addfinalizer(lambda: Path("gone").rename("vit"))
+    Path("exported").rename("joint")
+    request.addfinalizer(lambda: Path("joint").rename("exported"))
+    assert predicted(Name("joint"))[1] == close_to(expected["last"][1])
+
+
+def test_the_functions_of_earlier_releases_find_a_version_that_was_copied():
+    quorate.load("joint@10")
+    assert run_folder.find_folder("joint@10") == Path("runs/joint@10")
+    assert run_folder.read_run_adapter(Path("joint@10")).facts.version == 10
 
 
 def test_a_name_has_one_meaning_if_the_models_are_equal_or_only_one_has_the_version(expected, namesake):
@@ -280,6 +320,8 @@ def test_a_file_that_is_no_adapter_does_not_hide_a_run(expected, request):
     Path("joint").write_text("notes")
     request.addfinalizer(Path("joint").unlink)
     assert predicted(Name("joint"))[0] == expected["last"][0]
+    shutil.copy("runs/joint/best.safetensors", "joint")
+    assert "both a path and a run" in refusal("predict", "joint", "new")
 
 
 def test_an_s3_is_not_asked_about_an_export(expected, monkeypatch):
@@ -288,7 +330,7 @@ def test_an_s3_is_not_asked_about_an_export(expected, monkeypatch):
     assert predicted(Name("exported"))[0] == expected["last"][0]
 
 
-@pytest.mark.parametrize("name", ["nothing", "new"])
+@pytest.mark.parametrize("name", ["nothing", "new", "@best", "../exported"])
 def test_a_name_without_a_model_gets_the_same_message_everywhere(name):
     cause = f"there is no run, export or adapter file '{name}'"
     for first, *rest in (("predict", "new"), ("evaluate", "new"), ("serve", "--port", "0"), ("export", "--to", "out")):

@@ -12,7 +12,7 @@ import torch
 from pydantic import ValidationError
 
 from quorate.infra import files
-from quorate.schemas.adapter import AdapterFacts
+from quorate.schemas.adapter import PERSONAL, PRIVATE, AdapterFacts
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import CodecError, ConfigError
 from quorate.schemas.messages import ALL, VISITORS
@@ -91,6 +91,11 @@ def by_group(adapter: Adapter) -> dict[str, Tensors]:
         group, slash, inner = name.partition("/")
         models.setdefault(group if slash else ALL, {})[inner if slash else name] = tensor
     return models
+
+
+def shared_part(adapter: Adapter) -> Tensors:
+    """The tensors that are not one client's own."""
+    return {name: tensor for name, tensor in adapter.tensors.items() if not name.startswith((PRIVATE, PERSONAL))}
 
 
 def with_weights(adapter: Adapter, weights: Path | None) -> Adapter:

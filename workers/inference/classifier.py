@@ -26,7 +26,7 @@ from quorate.workers.device import CPU, within_memory
 from quorate.workers.inference._answer import Answer
 from quorate.workers.inference._familiar import distance_of
 from quorate.workers.inference._flags import Flags
-from quorate.workers.inference.adapter_file import Adapter
+from quorate.workers.inference.adapter_file import Adapter, shared_part
 from quorate.workers.method import Method
 from quorate.workers.models._inner_blocks import inner_blocks
 from quorate.workers.objectives import log_odds
@@ -227,7 +227,7 @@ def attached(adapter: Adapter, features: Features, allowed: Collection[str] | No
         method = method.variant(facts.group or ALL, facts.client or "")
     if facts.inner_blocks and not (method.traits.inner_blocks and setting.statistics):
         raise ConfigError("the adapter takes statistics of inner blocks, but its method or its backbone has none")
-    shared = {name: t for name, t in adapter.tensors.items() if not name.startswith((PRIVATE, PERSONAL))}
+    shared = shared_part(adapter)
     private, personal = below(PRIVATE, adapter.tensors), below(PERSONAL, adapter.tensors)
     widths = (setting.dim, *setting.statistics)
     if personal and not fits(personal, len(setting.texts), sum(widths) if method.traits.cached else None):
