@@ -131,11 +131,12 @@ def test_a_copy_of_the_data_is_the_same_also_if_some_files_have_come_or_gone(tmp
     assert Claim.of(data(images)).same_data(copy)
 
 
-def test_a_claim_has_the_files_that_training_sees(tmp_path: Path, images: Path) -> None:
-    (linked := tmp_path / "linked").mkdir()
-    (linked / "ward").symlink_to(images / "ward")
-    (linked / "Thumbs.db").touch()
-    assert Claim.of(data(linked)).digests == Claim.of(data(images)).digests
+def test_a_claim_lists_the_files_that_release_0_9_lists(tmp_path: Path, images: Path) -> None:
+    before = Claim.of(data(images))
+    (images / "linked").symlink_to(paint(tmp_path / "far", domains=("x",)))
+    assert Claim.of(data(images)) == before
+    (images / ".DS_Store").touch()
+    assert Claim.of(data(images)).files == before.files + 1
 
 
 def test_other_data_are_other_data_whatever_the_files_are_called(tmp_path: Path, images: Path) -> None:

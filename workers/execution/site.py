@@ -27,7 +27,6 @@ from quorate.schemas.validation_errors import suggestion
 from quorate.workers.data.owners import Owners, read_owners
 from quorate.workers.execution.heartbeat import repeating
 from quorate.workers.governance.site_file import parse_site
-from quorate.workers.pixels import folder_walk
 from quorate.workers.plugins import absolute_paths, load, names, plugin_class, typed_params
 
 CLAIM_S, RENEW_S = 15.0, 5.0
@@ -212,4 +211,7 @@ def _files(root: Path) -> Iterator[tuple[str, Path]]:
     """The files under a folder with their relative names, or the one file."""
     if root.is_file():
         yield root.name, root
-    yield from ((entry.path, root / entry.path) for entry in folder_walk.walk(root) if entry.kind == "file")
+    # Not `folder_walk`: workers of different releases compare their claims in a rolling upgrade, so all must list
+    # the same files.
+    for folder, _, files in os.walk(root):
+        yield from ((str(Path(folder, name).relative_to(root)), Path(folder, name)) for name in files)
