@@ -116,13 +116,14 @@ def find_images(paths: Iterable[str | Path]) -> tuple[list[Path], list[Path]]:
 def walk_images(path: Path, leave_out: Callable[[Path], object]) -> Iterator[Path]:
     """The file itself, or the images in a folder, sorted, one by one. leave_out: is called with each other file.
 
-    A folder that cannot be read is among the images, so that it is reported like a damaged one.
+    A folder that cannot be read is among the images, so that it is reported like a damaged one. An image with the
+    name of a side file counts, because training without a layout reads it.
     """
     if not os.path.isdir(path):
         yield path
         return
     for entry in folder_walk.walk(path):
-        if entry.kind == "file" and not counts_as_image(path, entry.path):
+        if entry.kind == "file" and not (counts_as_image(path, entry.path) or is_image(path / entry.path)):
             leave_out(path / entry.path)
         elif entry.kind != "ignored":
             yield path / entry.path
