@@ -18,6 +18,7 @@ from PIL import Image
 
 from quorate.orchestrator.discovery.group_candidates import path_candidates
 from quorate.orchestrator.use.predicting.group_names import by_pattern
+from quorate.schemas.errors import DataError
 from quorate.schemas.experiment import Data
 from quorate.workers.data.owners import read_images
 from tests.support.layouts import expand, found, photos, table, texts
@@ -147,6 +148,33 @@ def test_what_is_no_image(run, words):
     assert_all_agree(run, "data", *words)
 
 
+def without_layout(**params):
+    return described(read_images(Data(params={"root": Path("data").absolute(), **params}), Path("cache")))
+
+
+def test_the_usual_folders_without_a_layout(run):
+    draw("data/amber/{p}{i}.png")
+    draw("archive/{p}{i}.png")
+    Path("data/blue").symlink_to("../archive")
+    Path("data/amber/10.png").rename("data/amber/scan.pdf")
+    Path("data/amber/11.png").rename("data/amber/scan")
+    texts("data/{name}", name=["README.md", "amber/notes.pdf", "amber/._1.png", "notes/1.json", "blue/@eaDir/1.png"])
+    labels, patients = without_layout()
+    assert len(labels) == IMAGES
+    assert_predict_agrees(run, labels, patients, per=())
+
+
+@pytest.mark.parametrize(
+    "add", [lambda path: path.symlink_to(".."), lambda path: path.write_text("x")], ids=["circle", "no image"]
+)
+def test_what_only_training_without_a_layout_refuses(run, add):
+    draw("data/{c}/{p}{i}.png")
+    add(Path("data/amber/notes.docx"))
+    with pytest.raises(DataError, match=r"notes\.docx|not in a class folder"):
+        without_layout()
+    assert_predict_agrees(run, *without_layout(layout=["{class}/*"]), per=())
+
+
 def test_links_to_folders_and_files(run):
     draw("data/amber/{p}{i}.png")
     draw("archive/{p}{i}.png")
@@ -187,6 +215,7 @@ def test_every_rule_that_init_can_write_gives_the_groups_of_training():
     paths = [path.as_posix() for path in sorted(Path("data").absolute().rglob("*.png"))]
     rules = [candidate.rule for candidate in path_candidates(paths)]
     assert {"{group}_*", "{group}{letter}.*", "{group}/{group}/{group}({number}).*", "{group}/*/*"} <= set(rules)
+    assert not [rule for rule in rules if rule.rpartition("/")[2] == "{group}"]  # which `predict` takes for a folder
     for rule in rules:
         params = {"root": Path("data").absolute(), "layout": ["{class}/*/*"], "groups": rule}
         labels, patients = described(read_images(Data(params=params), Path("cache")))
@@ -213,14 +242,23 @@ def test_patients_in_a_layout(run, template, layout, per):
     [
         {"PatientID": "{c}{p}"},
         {"PatientID": "{p}", "IssuerOfPatientID": "{c}"},
+        {"PatientID": "ANON"},
         {"PatientID": "", "StudyInstanceUID": "{c}{p}"},
         {"PatientID": "{c}{p}-{i}", "StudyInstanceUID": "{c}{p}"},
     ],
-    ids=["ids", "issuers", "no ids", "an id for each file"],
+    ids=["ids", "issuers", "a placeholder", "no ids", "an id for each file"],
 )
 def test_dicom_files_without_an_extension(run, tags):
     scans("data/{c}/IM{p}{i}", **VALUES, **tags)
     assert_all_agree(run, "data", per=["patient"])
+
+
+def test_one_owner_with_a_placeholder_and_one_with_ids(run):
+    scans("data/north/{c}/{p}{i}.dcm", **VALUES, PatientID="ANON")
+    scans("data/south/{c}/{p}{i}.dcm", **VALUES | {"p": range(11, 17)})
+    labels, patients = without_layout()
+    assert len(patients) == 2 * PATIENTS
+    assert_predict_agrees(run, labels, patients, per=["patient"])
 
 
 @pytest.mark.parametrize(
@@ -262,3 +300,12 @@ def test_patients_in_a_second_table(run, name):
     rows("data/slides.csv", "file,slide", f"{name},{{c}}{{p}}")
     params = assert_all_agree(run, "data", per=["slide", "--table", "data/slides.csv", "--path-column", "file"])
     assert params["groups"] == [{"table": "slides.csv", "image": ["file"], "column": "slide"}]
+
+
+def test_how_a_second_table_names_its_patients(run):
+    draw("data/{c}/{c}{p}{i}.png")
+    known = ["{c}{p}0.png,S-{c}-0{p}", "{c}{p}1.png,S_{c}_{p}"]
+    rows("data/slides.csv", "path,slide", *known, "{c}5{i}.png,unknown", "{c}6{i}.png,N/A", p=range(1, 5))
+    labels, patients = without_layout(groups={"table": "slides.csv", "image": "path", "column": "slide"})
+    assert Counter(map(len, patients)) == {2: 8, 1: 8}
+    assert_predict_agrees(run, labels, patients, per=["slide", "--table", "data/slides.csv"])

@@ -19,6 +19,8 @@ from quorate.orchestrator.use.predicting.group_answer import GroupAnswer
 from quorate.workers.inference._answer import Answer
 from quorate.workers.inference.classifier import Classifier
 from tests.support.dicom_files import dicom
+from tests.support.layouts import expand
+from tests.support.scans import scans
 from tests.support.serving import TOY, coloured, flag_by_colour, run
 from tests.support.toys import COLOURS
 
@@ -49,6 +51,10 @@ def table_of(done):
 def sizes(done):
     assert done.exit_code == 0, done.exception
     return {group["group"]: group["images"] for group in json.loads(done.stdout)["groups"]}
+
+
+def warnings_of(done):
+    return [line for line in done.stderr.splitlines() if "this model has no flag" not in line]
 
 
 def test_flags_are_in_all_three_forms(predict, monkeypatch):
@@ -162,6 +168,14 @@ def test_a_pattern_names_the_groups(predict, pattern):
         ("{group}/*", "x/p1/1.png y/p1/1.png y/p2/1.png", {"p1": 2, "p2": 1}),
         ("{group}/**", "Ann/ct/1.png ann/mr/deep/1.png bob/1.png", {"Ann": 2, "bob": 1}),
         ("{owner}/{group}/*", "x/p1/1.png x/p1/2.png x/p2/1.png", {"p1": 2, "p2": 1}),
+        ("{group}", "p1/0.png p1/1.png p2/0.png", {"p1": 2, "p2": 1}),
+        ("{group}/", "p1/0.png p1/1.png p2/0.png", {"p1": 2, "p2": 1}),
+        ("./{group}/*", "p1/0.png p1/1.png p2/0.png", {"p1": 2, "p2": 1}),
+        ("*/{group}", "x/p1/0.png x/p1/1.png x/p2/0.png", {"p1": 2, "p2": 1}),
+        ("{group}/scan/*", "p1/scan/0.png p1/a.png p2/a.png", {"p1": 1, "new/p1/a.png": 1, "new/p2/a.png": 1}),
+        ("{group}_Rücken*.png", "p1_Ru\u0308cken0.png p1_Rücken1.png p2_Ru\u0308cken0.png", {"p1": 2, "p2": 1}),
+        ("{group}_Ru\u0308cken*", "p1_Rücken0.png p1_Rücken1.png p2_Rücken0.png", {"p1": 2, "p2": 1}),
+        ("{group}_ru*", "p1_Ru\u0308cken0.png p1_Ru\u0308cken1.png p2_Ru\u0308cken0.png", {"p1": 2, "p2": 1}),
         ("{group}\\*.png", "p1/1.png p1/2.png p2/1.png", {"p1": 2, "p2": 1}),
     ],
 )
@@ -169,6 +183,32 @@ def test_a_pattern_is_a_rule_of_groups_or_else_a_layout(predict, pattern, names,
     for name in names.split():
         write(f"new/{name}", coloured("blue"))
     assert sizes(predict("new", "--per", pattern, "--json")) == groups
+
+
+@pytest.mark.parametrize(
+    ("pattern", "names", "warning", "cure"),
+    [
+        ("{group}_*.png", "patient_{p}_0.png patient_{p}_1.png", "only the group 'patient'", "patient_{group}_*"),
+        ("{group}/*/*", "p{p}/0.png p{p}/1.png", "only the group 'new'", "{group}/**"),
+        ("{group}/*", "p{p}/0.png p{p}/old/0.png", "both name a group", "{group}/**"),
+        ("{group}/*/*", "p{p}/0.png p{p}/scan/0.png", "both name a group", "{group}/**"),
+    ],
+)
+def test_a_pattern_that_may_pool_patients_is_warned_of_with_a_cure(predict, pattern, names, warning, cure):
+    for name in " ".join(expand(names, p=(1, 2))).split():
+        write(f"new/{name}", coloured("blue"))
+    said = predict("new", "--per", pattern).stderr
+    assert warning in said and cure in said
+    cured = predict("new", "--per", cure, "--json")
+    assert list(sizes(cured).values()) == [2, 2] and not warnings_of(cured)
+
+
+def test_names_that_count_as_a_whole_are_not_joined_across_folders_in_silence(predict):
+    assert not warnings_of(predict("scans", "--per", "{group}_*", "--json"))
+    for name in ("ann", "bob"):
+        write(f"scans/{name}/photo.png", coloured("blue"))
+    assert "begin the pattern with '**/'" in predict("scans", "--per", "{group}_*").stderr
+    assert sorted(sizes(predict("scans", "--per", "**/{group}_*", "--json")).values()) == [1, 1, 1, 3]
 
 
 def test_a_rule_sees_the_folders_above_the_given_one(predict, monkeypatch):
@@ -190,6 +230,29 @@ def test_dicom_files_are_grouped_by_patient_across_folders_and_other_images_stay
     assert sizes(done) == {"P-1": 2, "P-2": 1, "ct/2/IM2": 1, "scans/bob/bob_1.png": 1}
     assert "found no group for 2 images" in done.stderr and "anonymiser" not in done.stderr
     assert "if an anonymiser wrote it" in predict("ct/1/IM1", "ct/2/IM1", "--per", "patient").stderr
+
+
+@pytest.mark.parametrize(
+    ("patient", "studies", "groups", "warning"),
+    [
+        ("P{p}", 3, [2, 2, 2], ""),
+        ("ANON", 3, [2, 2, 2], "without a usable patient id is a group (3)"),
+        ("P7", 3, [6], "'P7' joins 3 studies"),
+        ("", 1, [2], "without a usable patient id is a group (1)"),
+        ("x{i}", 1, [1, 1], "one study has 2 patient ids"),
+    ],
+)
+def test_ids_that_may_be_placeholders_are_warned_of(predict, patient, studies, groups, warning):
+    scans("ct/{p}{i}.dcm", c="a", p=range(studies), i=range(2), PatientID=patient)
+    done = predict("ct", "--per", "patient", "--json")
+    assert list(sizes(done).values()) == groups
+    assert warning in done.stderr and bool(warnings_of(done)) == bool(warning)
+
+
+def test_a_placeholder_that_looks_like_an_id_is_warned_of_beside_real_ids(predict):
+    scans("ct/north/{p}.dcm", c="a", p=range(3), PatientID="4711")
+    scans("ct/south/{p}.dcm", c="b", p=range(3))
+    assert "'4711' joins 3 studies: if an anonymiser" in predict("ct", "--per", "patient").stderr
 
 
 def test_patients_of_two_hospitals_with_the_same_id_get_two_answers(predict):
@@ -229,9 +292,30 @@ def test_a_table_may_have_another_encoding(predict):
     assert sizes(done) == {"Müller": 3, "Bob": 1}
 
 
-def test_a_row_that_spells_a_name_exactly_comes_before_a_similar_one(predict):
-    write("cases.csv", b"path,case\nANN-01.jpg,other\nann_1.png,A\nANN-02.jpg,A\nann_3.png,A\nbob 1,B\n")
-    assert sizes(predict("scans", "--table", "cases.csv", "--per", "case", "--json")) == {"A": 3, "B": 1}
+def test_rows_for_similar_names_name_no_image_if_any_row_is_exact(predict):
+    write("cases.csv", b"path,case\nANN-01.jpg,x\nann_1.png,A\nANN-02.jpg,y\nann 2,z\nann_3.png,A\nbob 1,B\n")
+    done = predict("scans", "--table", "cases.csv", "--per", "case", "--json")
+    assert sizes(done) == {"A": 2, "scans/ann/ann_2.png": 1, "scans/bob/bob_1.png": 1}
+
+
+@pytest.mark.parametrize("cell", ["", "unknown"])
+def test_an_exact_row_without_a_group_keeps_similar_rows_away(predict, cell):
+    write("cases.csv", f"path,case\nbob_1.png,{cell}\nbob-1.jpg,B\n".encode())
+    assert "finds no group" in str(predict("scans", "--table", "cases.csv", "--per", "case").exception)
+
+
+def test_a_table_without_an_exact_row_names_images_by_their_words_and_says_so(predict):
+    write("cases.csv", b"path,case\nANN-01.jpg,A\nANN-02.jpg,A\nann 3,A\nbob 1,B\n")
+    done = predict("scans", "--table", "cases.csv", "--per", "case", "--json")
+    assert sizes(done) == {"A": 3, "B": 1} and "no row names an image exactly" in done.stderr
+
+
+@pytest.mark.parametrize(("one", "other", "is_warned"), [("07", "7", True), ("a-1", "a_1", True), ("7", "7.0", False)])
+def test_ids_that_a_column_of_groups_keeps_apart_are_joined_with_a_warning(predict, one, other, is_warned):
+    write("cases.csv", f"path,case\nann_1,{one}\nann_2,{other}\nann_3,unknown\nbob_1,unknown\n".encode())
+    done = predict("scans", "--table", "cases.csv", "--per", "case", "--json")
+    assert sizes(done) == {one: 2, "scans/ann/ann_3.png": 1, "scans/bob/bob_1.png": 1}
+    assert (f"{one!r} and {other!r} are one group" in done.stderr) == is_warned
 
 
 def test_an_unreadable_image_is_reported_and_its_group_is_answered_without_it(predict):
@@ -249,6 +333,8 @@ def test_an_unreadable_image_is_reported_and_its_group_is_answered_without_it(pr
         ("--per ward", "--per takes patient, folder"),
         ("--per patient", "only DICOM files have a patient id"),
         ("--per {group}.jpg", "finds no group for any image"),
+        ("--per {group}/*.jpg", "finds no group for any image"),
+        ("--per {group}/nothing/*", "finds no group for any image"),
         ("--per {group}/{ward}", "which is none of"),
         ("--per {group}/**/x.png", "finds no group for any image"),
         ("--table t.csv --per case --encoding latin-99", "is not an encoding"),

@@ -58,6 +58,12 @@ class NamePattern:
         """Whether no name of the path counts as a whole."""
         return all(is_match for _, is_match in self._parts(path))
 
+    def fits(self, path: str) -> bool:
+        """Whether the path has enough names, and those without a `{group}` match. Training does not ask this."""
+        names = path.split("/")[-len(self._names) :]
+        pairs = zip(self._names, names, strict=False)
+        return len(names) == len(self._names) and all(own.groups or own.fullmatch(name) for own, name in pairs)
+
     def _parts(self, path: str) -> list[tuple[str, bool]]:
         """For each name with a `{group}`: the text that it gives, and whether it matches."""
         *folders, file = path.rsplit("/", len(self._names))
@@ -129,8 +135,14 @@ def joined(groups: Sequence[str], keys: Sequence[str]) -> tuple[str, ...]:
 
 def cell_of(rows: Sequence[int], cells: Sequence[str]) -> str:
     """The group on which some rows agree; empty if they name none or several."""
-    values = {words(cells[row].removesuffix(".0")) for row in rows}
-    return values.pop() if len(values) == 1 and values.isdisjoint(NO_VALUE) else ""
+    values = {value_of(cells[row]) for row in rows}
+    return values.pop() if len(values) == 1 else ""
+
+
+def value_of(cell: str) -> str:
+    """The words of the group that a cell names; empty if it names none."""
+    value = words(cell.removesuffix(".0"))
+    return "" if value in NO_VALUE else value
 
 
 @lru_cache(maxsize=2**16)

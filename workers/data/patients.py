@@ -1,17 +1,18 @@
 """Takes the patients of DICOM files as groups, or their studies where the patient ids say nothing."""
 
 from collections import Counter, defaultdict
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from pathlib import Path
 
 from quorate.schemas.names import reading
 from quorate.workers.data._dicom_files import NEVER_DICOM, tags_of
+from quorate.workers.data._group_rules import value_of
 from quorate.workers.data.disjoint_sets import DisjointSets
 from quorate.workers.data.images import Images
 from quorate.workers.pixels.dicom import _Tags
 
-__all__ = ["NEVER_DICOM", "PLACEHOLDER", "patient_finder", "patient_of", "with_patients"]
+__all__ = ["NEVER_DICOM", "PLACEHOLDER", "PatientFinder", "patient_of", "with_patients"]
 
 PLACEHOLDER = (
     "all DICOM files of an owner have one patient id, so it is not used and a patient may be both trained and tested "
@@ -21,6 +22,9 @@ _NO_ID = (
     "DICOM files without a patient id or a study: {:,}; a patient may be both trained and tested on (name the patients "
     "with {{group}} in the layout, or with a column `group`)"
 )
+
+_ANONYMOUS = frozenset({"", "anon", "anonym", "anonymous", "anonymised", "anonymized"})
+"""What `value_of` gives for ids that name nobody."""
 
 
 def with_patients(images: Images) -> Images:
@@ -43,26 +47,43 @@ def with_patients(images: Images) -> Images:
     return replace(images, groups=groups, notes=(*images.notes, *_notes(patients, studies)))
 
 
-def patient_finder(paths: Iterable[Path]) -> Callable[[Path], str]:
-    """A function that names the patient of one of these files, or else its study, as `with_patients` would.
+class PatientFinder:
+    """Names the patient of each of some files, or else its study, where the owners of the files are not known.
 
-    But a single id is not taken for a placeholder, because the files may really show one patient.
+    The files may show one patient. So an id is a placeholder only if it says so, as `ANON` does, and the only study
+    is the group of files without an id.
+
+    studies_of: the studies of each id that names a group. lone_studies: the studies that are groups themselves.
     """
-    files = _two_of_each(filter(None, map(tags_of, paths)))
-    ids = _patient_ids(files)
-    own_studies = _without_placeholders([tags.study for tags in files], [""] * len(files))
-    studies = _studies(own_studies, list(map(reading, ids)))
-    names = {
-        _identity(tags): study.removeprefix("~") or patient
-        for tags, patient, study in zip(files, ids, studies, strict=True)
-    }
-    return lambda path: names.get(_identity(tags), "") if (tags := tags_of(path)) else ""
+
+    def __init__(self, paths: Iterable[Path]) -> None:
+        files = _two_of_each(filter(None, map(tags_of, paths)))
+        ids = [own if _names_somebody(tags) else "" for tags, own in zip(files, _patient_ids(files), strict=True)]
+        has_several = len({tags.study for tags in files} - {""}) > 1
+        usable = [tags.study if has_several or not own else "" for tags, own in zip(files, ids, strict=True)]
+        self.studies_of, self.lone_studies = dict[str, set[str]](), set[str]()
+        self._names, spellings = dict[tuple[str, ...], str](), dict[str, str]()
+        for tags, patient, study in zip(files, ids, _studies(usable, list(map(reading, ids))), strict=True):
+            name = study.removeprefix("~") or spellings.setdefault(reading(patient), patient)
+            self._names[_identity(tags)] = name
+            if study:
+                self.lone_studies.add(tags.study)
+            elif name and tags.study:
+                self.studies_of.setdefault(name, set()).add(tags.study)
+
+    def name(self, path: Path) -> str:
+        """The group of one of the files; empty if it has none."""
+        return self._names.get(_identity(tags), "") if (tags := tags_of(path)) else ""
 
 
 def patient_of(path: Path) -> str:
     """The patient id of a DICOM file; empty for any other file."""
     tags = tags_of(path)
     return tags.patient if tags else ""
+
+
+def _names_somebody(tags: _Tags) -> bool:
+    return value_of(tags.patient) not in _ANONYMOUS
 
 
 def _two_of_each(files: Iterable[_Tags]) -> list[_Tags]:
