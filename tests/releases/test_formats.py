@@ -59,6 +59,7 @@ BY_MODEL = {
     f"evaluate labels several.csv --plugin {TOY}": Evaluation,
 }
 PREDICTIONS = [f"predict {run} new{per}" for run in ("plain", "flags", "labels") for per in ("", " --per folder")]
+PREDICTIONS += ["predict captions new --text amber --text blue"]
 LISTS = ["list", "runs", "runs --owner a"]
 AT_A_SITE = ["runs", "compare joint", "ledger"]
 WITH_OWN_TEST = ["ledger joint", "evaluate --at", "site list"]

@@ -109,9 +109,10 @@ def test_the_page_and_the_health_checks_keep_their_form() -> None:
         assert client.get("/health").json() == {"status": "ok"}
 
 
-@pytest.mark.parametrize("run", ["plain", "flags", "labels"])
+@pytest.mark.parametrize("run", ["plain", "flags", "labels", "captions"])
 def test_the_answers_about_a_model_keep_their_form(run: str) -> None:
-    with serving(run) as (client, _):
+    texts = ["--text", "amber", "--text", "blue"] if run == "captions" else []
+    with serving(run, *texts) as (client, _):
         for route in BY_MODEL:
             assert_recorded("server.txt", f"{route}, {run}", described(ask(client, route, run)))
         for route, other in SAME_AS.items():

@@ -1,4 +1,4 @@
-"""Three tiny runs whose answers have every optional part between them. The tests of formats share them."""
+"""Four tiny runs whose answers have every optional part between them. The tests of formats share them."""
 
 import functools
 import json
@@ -39,6 +39,8 @@ def _draw() -> None:
     Path("several.csv").write_text("\n".join(["path,labels,client", *several]))
     detailed = [f"{row},room-{n % 3},{n // 4},{'test' if n >= 48 else 'train'}" for n, row in enumerate(rows[:60])]
     Path("detailed.csv").write_text("\n".join(["path,label,client,domain,patient,split", *detailed]))
+    captions = [row.replace(",", f",picture {n % 5} in ", 1) for n, row in enumerate(rows[:40])]
+    Path("captions.csv").write_text("\n".join(["path,caption,client", *captions]))
     Path("new").mkdir()
     Image.new("RGB", (8, 8), "blue").save("new/blue.png")
     Path("new/broken.png").write_bytes(Path("new/blue.png").read_bytes()[:40])
@@ -70,10 +72,11 @@ def _trained(folder: Path) -> Path:
         )
         _train("flags", "all.csv", method="logistic", evaluate={"error_rate": 0.25, "personal": True})
         _train("labels", "several.csv", method="fedavg", objective="multi_label", evaluate={"thresholds": True})
+        _train("captions", "captions.csv", method="fedavg", objective="captions")
     return folder
 
 
 @pytest.fixture
 def runs(tmp_path_factory: pytest.TempPathFactory, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Enter a folder with the runs `plain`, `flags` (both of them) and `labels` (several, with thresholds)."""
+    """Enter a folder with the runs `plain`, `flags` (both of them), `labels` (several, thresholds) and `captions`."""
     _enter(monkeypatch, _trained(tmp_path_factory.getbasetemp() / "formats"))
