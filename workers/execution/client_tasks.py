@@ -74,6 +74,7 @@ class ClientTask:
     """One `train` or `evaluate` task, with all that its clients share.
 
     setting, incoming: on the device of the task. The clients' examples go there too, and updates come back to the CPU.
+    keep: gets the results of an evaluation too. It serves programs of earlier releases.
     """
 
     task: Task
@@ -83,6 +84,7 @@ class ClientTask:
     resources: Resources
     private: PrivateStore
     blobs: BlobClient
+    keep: Callable[[Sequence[ClientResult]], None] = lambda _: None
 
     def encode(self) -> int:
         """Encode the images of all clients that have a use for features. Returns how many were encoded."""
@@ -144,6 +146,7 @@ class ClientTask:
             self._compare(clients, results)
             if self._may_be_last:
                 CopySearch.of(self.task, self.setting, self.resources).add_to(results, evaluated)
+        self.keep(list(results.values()))
         yield from results.values()
 
     @one_thread()  # if other processes are busy, two threads that wait for each other take ten times as long as one

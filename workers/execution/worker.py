@@ -74,6 +74,7 @@ class TaskOutput:
     """What a task produced, for each client and as a whole.
 
     encodes: images encoded besides those of the clients. device: where it trained, evaluated or merged.
+    exact: the results of an evaluation again, for programs of earlier releases. The gate has not reduced either yet.
     image_variant: that of the backbone whose features the clients used.
     """
 
@@ -81,6 +82,7 @@ class TaskOutput:
     outputs: dict[str, BlobRef] = field(default_factory=dict)
     encodes: int = 0
     device: torch.device = device.CPU
+    exact: tuple[ClientResult, ...] = ()
     image_variant: str = ""
 
     @property
@@ -208,9 +210,10 @@ class Worker:
             return self._refine(task, setting, method)
         run = self._by_variant if method.traits.mixed else self._clients
         output = run(task, setting, method) if task.clients else TaskOutput()  # such a task only brings the model
-        if task.kind == "evaluate":
-            keep_result(task, self._resources, output.results)
-        return output
+        if task.kind != "evaluate":
+            return output
+        keep_result(task, self._resources, output.results)
+        return replace(output, exact=output.results)
 
     def _by_variant(self, task: Task, setting: Setting, method: Method) -> TaskOutput:
         """Train or evaluate clients whose models take different inputs."""
