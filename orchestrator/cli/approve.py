@@ -14,6 +14,7 @@ from quorate.orchestrator.formatting import ago, print_error, print_lines
 from quorate.schemas.disclosure import disclosures
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.experiment import Experiment
+from quorate.schemas.policy import Policy
 from quorate.schemas.site_records import ApprovalRequest
 from quorate.workers.governance import _exposure
 from quorate.workers.governance.approvals import SHOWN, Approvals, terms_of
@@ -43,7 +44,7 @@ def approve(experiment: str | None, yes: bool, revoke: bool, site: Path | None) 
         approvals.revoke(sha256)
         click.echo(f"experiment {sha256[:SHOWN]} is not approved any more")
         return
-    _print_experiment(request)
+    _print_experiment(request, here.policy)
     _print_updates(request.experiment, site or SITE_FILE)
     if yes or _is_confirmed(sha256):
         approvals.approve(sha256)
@@ -75,7 +76,7 @@ def _find(requests: Mapping[str, ApprovalRequest], start: str) -> tuple[str, App
     return found[0], requests[found[0]]
 
 
-def _print_experiment(request: ApprovalRequest) -> None:
+def _print_experiment(request: ApprovalRequest, policy: Policy) -> None:
     terms, console = terms_of(request.experiment), formatting.stdout()
     set_keys = {key: value for key, value in terms.items() if value not in (None, [])}
     print_lines(console, yaml.safe_dump(set_keys, sort_keys=False, allow_unicode=True, default_flow_style=None))
@@ -83,11 +84,11 @@ def _print_experiment(request: ApprovalRequest) -> None:
     lines = [
         f"Run {request.run} plans {experiment.rounds.versions} versions with {', '.join(experiment.sites or ())}, and "
         f"a floor of {experiment.rounds.floor}. The coordinator may change that schedule without a new approval.",
-        f"Updates are {'masked' if experiment.secure_aggregation else 'not masked'}. Unless the policy withholds it, "
-        "this leaves the site:",
+        f"Updates are {'masked' if experiment.secure_aggregation else 'not masked'}. With your policy, "
+        "this can leave the site:",
     ]
     print_lines(console, "\n".join(lines), wrap=True)
-    for item in disclosures(terms):
+    for item in disclosures(terms, policy):
         click.echo(textwrap.fill(str(item), console.width, initial_indent="- ", subsequent_indent="  "))
 
 

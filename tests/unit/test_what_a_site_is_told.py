@@ -7,6 +7,7 @@ from types import SimpleNamespace
 import pytest
 
 from quorate.orchestrator.cli import join
+from quorate.schemas.disclosure import MATRICES, TRAINING
 from quorate.workers.governance import _exposure
 from quorate.workers.governance.approvals import Approvals, experiment_hash
 from tests.support.site_federation import command, site_in
@@ -39,6 +40,14 @@ def test_check_and_approve_say_it():
     for told in (words("check", "site.yaml"), approval(method={"name": "logistic"})):
         assert [truth for truth in TRUTHS if truth not in told] == []
         assert re.search(r"whether (an image|it) was trained on", told)
+
+
+@pytest.mark.parametrize("allows", [True, False])
+def test_approve_lists_only_what_the_policy_allows(tmp_path, allows):
+    site_in(tmp_path, policy={"per_class": allows, "share_own_model": allows})
+    told = approval()
+    assert "With your policy, this can leave the site:" in told and TRAINING.what in told
+    assert (MATRICES.what in told, "two linear models" in told) == (allows, allows)
 
 
 def test_join_says_it_before_the_invitation_is_used(monkeypatch, capsys):
