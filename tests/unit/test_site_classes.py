@@ -1,5 +1,6 @@
 """Which site has which class, before a run and at its start."""
 
+from contextlib import nullcontext
 from types import SimpleNamespace
 
 import pytest
@@ -67,6 +68,14 @@ def test_a_site_announces_its_classes_if_its_policy_allows_and_writes_that_into_
     _announcement.announce_classes("", "north", site_in(tmp_path, per_class=1, policy=policy).data, ["red"])
     lines = [line for record in ledger_of(tmp_path) for line in details(record)]
     assert (sent, lines) == (([b"[]"], []) if policy else ([b'["red"]'], ["classes: red"]))
+
+
+def test_an_announcement_holds_only_the_names_of_the_classes(tmp_path, monkeypatch):
+    sent = []
+    state = SimpleNamespace(xadd=lambda key, fields, **_: sent.append(fields))
+    monkeypatch.setattr(_classes, "client", lambda *_, **__: nullcontext(state))
+    _announcement.announce_classes("", "north", site_in(tmp_path, per_class=1).data, ["red", "blue"])
+    assert sent == [{"names": b'["red","blue"]'}]
 
 
 @pytest.mark.parametrize("policy", [{}, {"approve": True}])
