@@ -65,9 +65,13 @@ _WITH_SCORES = "unless `privacy.unit` is image or group"
 
 TRAINING = Disclosure(
     "the loss and other figures of each client's training",
-    {"metrics": "loss personal_loss reconstruction rate density usage"},
+    {"metrics": "loss personal_loss reconstruction rate density usage validation queries"},
     when="unless the run has `privacy` or `secure_aggregation`",
     is_sent=_is_unprotected,
+)
+PRIVATE_STATE = Disclosure(
+    "a random id and the size of each private state, and whether it was lost",
+    {"ClientResult": "private metrics", "Label": "private metrics", "metrics": "private_lost"},
 )
 COMPARISONS = Disclosure(
     "how the model compares with a client's own, those of others and an earlier one",
@@ -186,10 +190,7 @@ DISCLOSURES = (
         is_sent=_is_unprotected,
         is_allowed=lambda policy: policy.share_own_model,
     ),
-    Disclosure(
-        "a random id and the size of each private state, and whether it was lost",
-        {"ClientResult": "private metrics", "Label": "private metrics", "metrics": "private_lost"},
-    ),
+    PRIVATE_STATE,
     Disclosure(
         "the number of its files, and digests of them, of its host's name and of its data settings under a secret "
         "key, by which its workers compare their data",
@@ -239,14 +240,36 @@ def listed(groups: Iterable[Mapping[str, str]]) -> Listed:
     return {(kind, name) for group in groups for kind, names in group.items() for name in names.split()}
 
 
+def listed_for_training(experiment: ExperimentJson, policy: Policy | None, of_method: Iterable[str]) -> Listed:
+    """What may leave of a training, in the label of an update and in the answer.
+
+    Its metrics are those of TRAINING and PRIVATE_STATE. of_method: the names in the method's `Update.metrics`. They
+    count as part of TRAINING if the method is from outside Quorate, because this list cannot know them.
+    """
+    rows = disclosures(experiment, policy)
+    fields = {(kind, name) for kind, name in listed(row.fields for row in rows) if kind not in KEYED}
+    metrics = listed(row.fields for row in rows if row in (TRAINING, PRIVATE_STATE))
+    free = of_method if TRAINING in rows and _has_outside_method(experiment) else ()
+    return {*fields, *metrics, *(("metrics", name) for name in free)}
+
+
+def _has_outside_method(experiment: ExperimentJson) -> bool:
+    name: str = experiment.get("method", {}).get("name", "")
+    return ":" in name and not name.startswith("quorate.")
+
+
 def listed_part(model: Model, allowed: Listed) -> Model:
     """The model with only the allowed fields and keys, at any depth.
 
     Other fields get their defaults. One without a default is missing, so the receiver refuses the message.
     """
-    kind = type(model)
-    kept = {name: _listed_value(name, value, allowed) for name, value in model if (kind.__name__, name) in allowed}
-    return kind.model_construct(**kept)
+    return type(model).model_construct(**listed_fields(model, allowed))
+
+
+def listed_fields(message: object, allowed: Listed) -> dict[str, Any]:
+    """The allowed fields of a model or a dataclass, each with only its allowed parts."""
+    kind, fields = type(message).__name__, vars(message)
+    return {name: _listed_value(name, value, allowed) for name, value in fields.items() if (kind, name) in allowed}
 
 
 def _listed_value(field: str, value: Any, allowed: Listed) -> Any:

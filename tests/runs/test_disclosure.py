@@ -21,7 +21,7 @@ from quorate.orchestrator.export import model_card
 from quorate.orchestrator.privacy.budget import Budget
 from quorate.schemas._paired import Asked
 from quorate.schemas.base import Choice
-from quorate.schemas.disclosure import DISCLOSURES, POOL_ONLY, disclosures, markdown_table
+from quorate.schemas.disclosure import DISCLOSURES, POOL_ONLY, TRAINING, disclosures, markdown_table
 from quorate.schemas.experiment import Data, SiteData
 from quorate.schemas.messages import ALL, ClientSlot, Description, Manifest, TaskFailure
 from quorate.schemas.privacy import Privacy
@@ -83,7 +83,7 @@ def test_the_list_has_exactly_the_fields_of_all_messages() -> None:
 def test_the_list_has_the_metrics_of_every_method(name: str) -> None:
     method, of = load("quorate.workers.methods", Choice(name=name)), setting(experiment())
     update = method.train(client(of, "a", method.init(of).tensors[ALL]))
-    assert {("metrics", metric) for metric in update.metrics} <= listed(*(item.fields for item in DISCLOSURES))
+    assert {("metrics", metric) for metric in update.metrics} <= listed(TRAINING.fields)
 
 
 @pytest.mark.parametrize("per_class", [True, False])
@@ -140,6 +140,15 @@ def test_nobody_without_the_secret_of_a_site_can_reproduce_its_digests(tmp_path:
     for guess in (Claim.of(data), replica):
         assert {own.host, own.config, *own.digests}.isdisjoint(str(guess).split())
     assert own.same_data(replica) and not own.same_data(dataclasses.replace(replica, files=7))
+
+
+def test_a_site_stores_only_the_listed_fields_of_its_claim(tmp_path: Path, site: Site) -> None:
+    data, state = site.data.data, FileState(tmp_path / "state")
+    with claimed(state, "north", data):
+        held = state.owner(claim_name("north"))
+    own = Claim.of(data)
+    assert set(possible(Claim)) <= listed(*(item.fields for item in DISCLOSURES))
+    assert held and held[0].split() == [own.host, own.config, *own.digests, "key", own.key_id, str(own.files)]
 
 
 def test_the_name_of_the_machine_stays_at_the_site(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -60,15 +60,18 @@ class _Listener:
 
 
 class Federation:
-    """The bus to `north`, `south` and a pool. received: by site, all that the two stores got from it."""
+    """The bus to `north`, `south` and a pool. received: by site, all that the two stores got from it.
 
-    def __init__(self, root: Path, **keys_of_north: Any) -> None:
+    shared: keys of both site files.
+    """
+
+    def __init__(self, root: Path, shared: dict[str, Any] | None = None, **keys_of_north: Any) -> None:
         self.root, self.clock = root, VirtualClock()
         self.stream, self.state = FileStream(root / "state", self.clock), FileState(root / "state")
         self.received: dict[str | None, list[bytes]] = {"north": [], "south": [], None: []}
         sites = {
-            "north": site_in(root / "north", **keys_of_north),
-            "south": site_in(root / "south", "south"),
+            "north": site_in(root / "north", **(shared or {}), **keys_of_north),
+            "south": site_in(root / "south", "south", **(shared or {})),
             None: None,
         }
         self.workers = {

@@ -85,9 +85,25 @@ def test_a_field_without_a_default_stays_at_the_site_too():
     assert "secret" not in allowed_part(result, Policy(per_class=False)).model_dump_json()
 
 
-def test_the_metrics_of_a_method_leave_under_their_own_names():
-    trained = manifest_of(ClientResult(client="north", metrics={"steps_taken": 3}))
-    assert withheld_scores.allowed_message(trained, Policy(min_count=5), {}, is_training=True) == trained
+@pytest.mark.parametrize(
+    ("method", "protection", "expected"),
+    [
+        ("mine:Method", {}, "private_lost loss validation queries steps_taken"),
+        ("fedavg", {}, "private_lost loss validation queries"),
+        ("quorate.workers.methods.fedavg:FedAvg", {}, "private_lost loss validation queries"),
+        ("mine:Method", {"secure_aggregation": True}, "private_lost"),
+        ("mine:Method", {"privacy": {"unit": "client"}}, "private_lost"),
+        ("mine:Method", {"privacy": {"unit": "image"}}, "private_lost"),
+    ],
+)
+def test_only_a_method_from_outside_names_its_own_metrics(method, protection, expected):
+    of_method = ["loss", "validation", "queries", "steps_taken"]
+    metrics = dict.fromkeys([*of_method, "private_lost", "smallest_class", "tail_examples"], 1.0)
+    trained, experiment = manifest_of(ClientResult(client="north", metrics=metrics)), {"method": {"name": method}}
+    sent = withheld_scores.allowed_message(
+        trained, Policy(min_count=5), experiment | protection, is_training=True, of_method=of_method
+    )
+    assert sent == manifest_of(ClientResult(client="north", metrics=dict.fromkeys(expected.split(), 1.0)))
 
 
 @pytest.mark.parametrize(("count", "told"), [(4, 0), (5, 5)])

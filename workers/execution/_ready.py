@@ -3,8 +3,10 @@
 import math
 from dataclasses import dataclass
 
+from quorate.schemas.disclosure import listed_fields, listed_for_training
 from quorate.schemas.messages import BlobRef, ClientResult, ClientSlot
 from quorate.workers.data.lazy_images import images_used
+from quorate.workers.execution.site import Site
 from quorate.workers.method import Client, Update
 from quorate.workers.pipeline import Label
 from quorate.workers.tensors import Tensors
@@ -24,6 +26,15 @@ class Ready:
         """The label of its update. private: where its next private state is."""
         encodes = self.encodes + images_used(self.client.train.x)
         return Label(self.slot.client, update.weight, finite(update.metrics) | self.metrics, private, encodes)
+
+    def allowed_label(self, update: Update, private: BlobRef | None, site: Site | None) -> Label:
+        """The label as it may leave. In a run with privacy or masks, the pool sends only what a site would."""
+        label, experiment = self.label(update, private), self.client.setting.experiment
+        if not (site or experiment.is_protected):
+            return label
+        policy = site.data.policy if site else None
+        allowed = listed_for_training(experiment.model_dump(mode="json"), policy, update.metrics)
+        return Label(**listed_fields(label, allowed))
 
 
 def result_of(client: str, label: Label, update: BlobRef, payload_bytes: int) -> ClientResult:

@@ -227,15 +227,15 @@ class ClientTask:
         """Encode and upload a client's update."""
         update = replace(update, tensors=on_device(update.tensors, CPU), private=on_device(update.private, CPU))
         codec, transforms = self._encoding
-        if self.setting.experiment.is_protected:  # the loss and the weight would travel unprotected
-            update = replace(update, weight=1.0, metrics={})
+        if self.setting.experiment.is_protected:  # the weight would travel unprotected
+            update = replace(update, weight=1.0)
             experiment, incremental = self.setting.experiment, self.method.traits.incremental
             answers = self._answers(ready.slot)
             protect = Protect(experiment, self.task, ready.slot.client, self._enrolment, incremental, answers)
             transforms = [*transforms, protect]
         encoded = encode_update(ready.client, update, private=ready.private, codec=codec, transforms=transforms)
         private = self.private.write(self.task.run, ready.slot, encoded.private)
-        label = ready.label(update, private)
+        label = ready.allowed_label(update, private, self.resources.site)
         # An earlier attempt may have died between its upload and its report. What it uploaded counts.
         data = write_update(encoded.packed, label)
         ref, stored = self.blobs.upload(ready.slot.outputs["update"], data)

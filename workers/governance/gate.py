@@ -1,7 +1,7 @@
 """The one way out of a site: checks each task against the policy, and records everything before it leaves.
 
 A site's worker uploads only through `Gate.upload` and reports only through `Gate.append`. It passes each message
-through `Gate.allowed_part` first.
+through `Gate.allowed_part` first, and the label of each update through the same list (`Ready.allowed_label`).
 """
 
 import json
@@ -48,6 +48,7 @@ class Gate:
         self.has_refused = False
         self._facts: dict[str, Any] = {}
         self._admitted: Experiment | None = None
+        self._labelled: set[str] = set()  # the metrics that have left in the labels of this task's updates
         if task:
             self._facts = {"run": task.run, "task_id": task.task_id, "kind": task.kind, "version": task.base}
 
@@ -73,7 +74,8 @@ class Gate:
     def allowed_part(self, message: Message) -> Message:
         """The part of a message about the current task that may leave."""
         experiment = self._admitted.model_dump(mode="json") if self._admitted else {}
-        return allowed_message(message, self.site.policy, experiment, is_training=self._facts.get("kind") == "train")
+        is_training = self._facts.get("kind") == "train"
+        return allowed_message(message, self.site.policy, experiment, is_training=is_training, of_method=self._labelled)
 
     def upload(self, key: str, data: bytes) -> None:
         """Record a blob that is about to be uploaded. The first update of a run takes its epsilon. Raises Refused."""
@@ -87,6 +89,7 @@ class Gate:
         epsilon = experiment.privacy.epsilon if experiment.privacy else None
         check = partial(self._check_budget, experiment)  # another run may have been faster
         self._record(what, key, data, check, content=label, masked=tensors == MASKED_TENSORS, epsilon=epsilon)
+        self._labelled.update(json.loads(label.get("metrics", "{}")))
 
     def query(self, url: str, data: bytes, images: int) -> None:
         """Record a request that is about to be sent to a black box."""

@@ -4,13 +4,13 @@ A row of that list also stays at the site if it would show a count below `min_co
 single cell is left out: the other figures would then be wrong, or would give it away.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import TypeVar
 
 from quorate.schemas import disclosure
 from quorate.schemas._trust import FOUND, SEARCHED
 from quorate.schemas.class_scores import Predictions, _by_number, _units
-from quorate.schemas.disclosure import MOST_REVEALING, Disclosure, ExperimentJson, Listed, listed, listed_part
+from quorate.schemas.disclosure import MOST_REVEALING, Disclosure, ExperimentJson, listed, listed_part
 from quorate.schemas.messages import ClientResult, Description, Manifest, TaskFailure
 from quorate.schemas.policy import Policy
 from quorate.schemas.privacy import keeps_scores
@@ -23,15 +23,17 @@ WITHHELD = "per_class_withheld"
 """The metric that tells the run whose images its scores per class do not cover."""
 
 
-def allowed_message(message: Message, policy: Policy, experiment: ExperimentJson, *, is_training: bool) -> Message:
-    """The message as it may leave. is_training: it is about a task of that kind."""
+def allowed_message(
+    message: Message, policy: Policy, experiment: ExperimentJson, *, is_training: bool, of_method: Iterable[str] = ()
+) -> Message:
+    """The message as it may leave. is_training: it is about a task of that kind. of_method: its updates' metrics."""
     allowed = listed(row.fields for row in disclosure.disclosures(experiment, policy))
     if isinstance(message, Description):
         return listed_part(message.model_copy(update=_warned_counts(message, policy)), allowed)
     if isinstance(message, TaskFailure):
         return listed_part(message, allowed)
     if is_training:
-        return listed_part(message, allowed | _training_metrics(message))
+        return listed_part(message, disclosure.listed_for_training(experiment, policy, of_method))
     results = tuple(allowed_part(result, policy, experiment) for result in message.results)
     unreported = sum(result.encodes for result in message.results) - sum(result.encodes for result in results)
     return listed_part(
@@ -58,11 +60,6 @@ def _warned_counts(description: Description, policy: Policy) -> dict[str, object
     if changes := description.split_changes:
         changes = changes.model_copy(update={"new": told(changes.new), "not_tested": told(changes.not_tested)})
     return {"skipped": told(description.skipped), "split_changes": changes}
-
-
-def _training_metrics(manifest: Manifest) -> Listed:
-    """A method names these itself, and they have left with its update. A protected update has none of them."""
-    return {("metrics", name) for result in manifest.results for name in result.metrics}
 
 
 def _rows_with_small_counts(result: ClientResult, policy: Policy) -> list[Disclosure]:
