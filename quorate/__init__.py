@@ -19,7 +19,7 @@ if os.path.isfile(os.path.join(_FOLDER, "schemas")):  # a checkout on Windows, w
     __path__.append(os.path.dirname(_FOLDER))
 
 __all__ = ["Comparison", "Evaluation", "Progress", "Result"]
-__all__ += ["__version__", "check", "compare", "evaluate", "init", "load", "run"]
+__all__ += ["__version__", "adapt", "check", "compare", "evaluate", "init", "load", "run"]
 __all__ += [
     "AggregationError", "BlobError", "Cancelled", "CodecError", "ConfigError", "DataError", "LeaseLost", "PluginError",
     "QuorateError", "QuorumError", "RunFailed", "SettingsError", "StoreError", "WorkerFault",
@@ -27,7 +27,7 @@ __all__ += [
 
 if TYPE_CHECKING:
     from quorate.orchestrator.api.comparison import Comparison
-    from quorate.orchestrator.api.functions import check, compare, evaluate, init, load, run
+    from quorate.orchestrator.api.functions import adapt, check, compare, evaluate, init, load, run
     from quorate.orchestrator.api.progress import Progress
     from quorate.orchestrator.api.result import Result
     from quorate.schemas._scored import Evaluation

@@ -6,6 +6,7 @@ from typing import Self, get_args
 from pydantic import Field, NonNegativeInt, model_validator
 
 from quorate.schemas._doubt import Doubt
+from quorate.schemas.adaptation import Adaptation
 from quorate.schemas.base import Choice, Frozen, Name, Sha256, Shown
 from quorate.schemas.class_scores import Share
 from quorate.schemas.experiment import Fit
@@ -14,7 +15,7 @@ from quorate.schemas.objective import StoredObjective
 PRIVATE = "private."
 """Prefix of the tensors that are a client's private state."""
 PERSONAL = "personal:"
-"""Prefix of the tensors of `evaluate.personal`."""
+"""Prefix of the tensors of `evaluate.personal` and of `quorate adapt`. Each further step has it once more."""
 
 
 class AdapterFacts(Frozen):
@@ -27,6 +28,7 @@ class AdapterFacts(Frozen):
     thresholds: for each class, the probability above which an image gets it as a label; without them one half.
     inner_blocks: the model also takes statistics of the backbone's inner blocks.
     doubt: the temperature of the probabilities, and where the flags begin.
+    adaptations: the steps of `quorate adapt` that have changed the model of the run, the first one first.
     """
 
     method: Choice
@@ -45,6 +47,12 @@ class AdapterFacts(Frozen):
     thresholds: tuple[Share, ...] = Field(default=(), exclude_if=operator.not_)
     inner_blocks: bool = Field(default=False, exclude_if=operator.not_)
     doubt: Doubt | None = Field(default=None, exclude_if=operator.not_)
+    adaptations: tuple[Adaptation, ...] = Field(default=(), exclude_if=operator.not_)
+
+    @property
+    def classes_of_run(self) -> tuple[str, ...]:
+        """The classes without those that were added by adapting."""
+        return self.classes[: len(self.classes) - sum(len(step.new_classes) for step in self.adaptations)]
 
     @property
     def fit(self) -> Fit | None:

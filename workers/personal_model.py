@@ -6,6 +6,8 @@ An owner's images favour any blend that never names the classes that the owner l
 probability that the joint model gives them, and the blend only divides the rest.
 """
 
+from collections.abc import Sequence
+
 import torch
 from torch import nn
 from torch.nn import functional
@@ -22,7 +24,7 @@ JOINT, OWN, MIX = (0.0, 0.25, 0.5, 1.0, 1.5), (0.0, 0.25, 0.5, 1.0), (0.0, 0.5, 
 _FEW, _SMALL_SHARE = 10, 1 / 8
 """A class is scarce with fewer images than both _FEW and the owner's average class, or than this share of that."""
 
-_DOUBTS = (0.5, 1.0, 2.0, 4.0, 8.0, 16.0)
+DOUBTS = (0.5, 1.0, 2.0, 4.0, 8.0, 16.0)
 """What may be taken off the joint model's score of a class that the owner lacks. More is better in the owner's own
 mix of classes and finds fewer images of that class."""
 
@@ -31,7 +33,10 @@ _MOST_SPOILED = 0.15
 
 
 class PersonalModel(nn.Module):
-    """The joint model with the tensors of `adapt`. Without a `weight` its input need not be features."""
+    """The joint model with the tensors of `adapt` or of `few_labels.fit`.
+
+    Without a `weight` its input need not be features.
+    """
 
     factor: torch.Tensor
     bias: torch.Tensor
@@ -52,7 +57,7 @@ class PersonalModel(nn.Module):
 
     def blend(self, logits: torch.Tensor, x: torch.Tensor) -> torch.Tensor:
         """The logits of the joint model for x -> those of this one."""
-        blended = self._uncalibrated(logits, x)
+        blended = self._uncalibrated(with_new_classes(logits, len(self.bias)), x)
         return blended if self.temperature is None else blended / self.temperature
 
     def _uncalibrated(self, logits: torch.Tensor, x: torch.Tensor) -> torch.Tensor:
@@ -89,6 +94,25 @@ def adapt(joint: torch.Tensor, own: OwnModel | None, train: torch.Tensor, val: t
     return head | {"factor": factor.reshape(1).clone()} | keeping | _calibrated(joint, parts @ average, keeping, val)
 
 
+def with_new_classes(logits: torch.Tensor, classes: int) -> torch.Tensor:
+    """Logits (B, K) -> (B, classes). A class that the joint model lacks gets the mean of the others."""
+    if classes == logits.shape[1]:
+        return logits
+    return torch.cat([logits, logits.mean(dim=1, keepdim=True).expand(-1, classes - logits.shape[1])], dim=1)
+
+
+def least_doubt(
+    joint: torch.Tensor, blended: torch.Tensor, kept: torch.Tensor, y: torch.Tensor, doubts: Sequence[float]
+) -> float | None:
+    """The first of these doubts with which the kept classes spoil few of the images; None if there is none."""
+    keep = _keep_classes if y.dim() == 1 else _keep_labels
+    allowed = _mistakes(blended, y) + 1 + _MOST_SPOILED * len(y)
+    for doubt in doubts:
+        if _mistakes(keep(joint, blended, kept, torch.tensor(doubt)), y) <= allowed:
+            return doubt
+    return None
+
+
 def folder_name(client: str, version: int) -> str:
     """Where a site keeps a personal model: apart from the client's private state, whose older files are deleted."""
     return f"personal-v{version}-{digest(client.encode())[:16]}"  # as short as a name must be
@@ -122,12 +146,8 @@ def _keeping(
     kept = _scarcity(indicators(torch.cat([train, val]), joint.shape[1]).sum(dim=0))
     if not kept.any():
         return {}
-    keep = _keep_classes if val.dim() == 1 else _keep_labels
-    allowed = _mistakes(blended, val) + 1 + _MOST_SPOILED * len(val)
-    for doubt in torch.tensor((0.0, *_DOUBTS) if balanced else _DOUBTS):
-        if _mistakes(keep(joint, blended, kept, doubt), val) <= allowed:
-            return {"kept": kept, "doubt": doubt.reshape(1).clone()}
-    return {}
+    doubt = least_doubt(joint, blended, kept, val, (0.0, *DOUBTS) if balanced else DOUBTS)
+    return {} if doubt is None else {"kept": kept, "doubt": torch.tensor([doubt])}
 
 
 def _scarcity(counts: torch.Tensor) -> torch.Tensor:

@@ -18,7 +18,7 @@ from quorate.orchestrator.api.hints import python_hints
 from quorate.orchestrator.api.result import Result
 from quorate.orchestrator.api.starting_message import print_starting
 from quorate.orchestrator.experiment.shipped import shipped
-from quorate.orchestrator.formatting import print_error
+from quorate.orchestrator.formatting import plain, print_error
 from quorate.orchestrator.reports import comparison
 from quorate.orchestrator.storage.journal import read_journal
 from quorate.orchestrator.storage.model_lookup import Wanted
@@ -203,6 +203,42 @@ def evaluate(
     if html is not None:
         evaluation.write_page(found, Path(html).expanduser())
     return found
+
+
+@python_hints()
+def adapt(
+    model: str | Path | Result,
+    images: str | Path,
+    *,
+    to: str | Path,
+    layout: str | Sequence[str] = (),
+    exclude: str | Sequence[str] = (),
+    columns: Mapping[str, str | int | None] | None = None,
+    root: str | Path | None = None,
+    encoding: str | None = None,
+    rename: Mapping[str, str] | None = None,
+    verbose: bool = True,
+) -> Result:
+    """Adapt a model to a few labelled images, as `quorate adapt` does. Returns the new model, which is an export.
+
+    model, images: as in `evaluate`. to: the new folder. layout, exclude, columns, root, encoding, rename: as in `init`.
+    verbose: whether to print on stderr how the result compares; `Result.adaptation` has the same figures.
+    Raises ConfigError, DataError.
+    """
+    logs.set_up_library()
+    from quorate.orchestrator.api import adapting  # noqa: PLC0415
+    from quorate.orchestrator.discovery.reading import Choices  # noqa: PLC0415
+    from quorate.workers.standard_settings import standard_settings  # noqa: PLC0415
+
+    choices = Choices.checked(layout, exclude, columns or {}, root, encoding, classes=rename)
+    folder = Path(to).expanduser()
+    adapting.check_target(folder)
+    with standard_settings(), ExitStack() as stack:
+        adapted = adapting.adapt_and_export(_opened(model, stack), Path(images), choices, folder)
+    if verbose:
+        print(*map(plain, (*adapted.notes, *adapting.summary(adapted))), sep="\n", file=sys.stderr)
+    wanted = adapted.parent.wanted
+    return Result(folder, weights=wanted.weights, plugins=wanted.plugins, site=wanted.site)
 
 
 def _opened(model: str | Path | Result, stack: ExitStack) -> "Opened":

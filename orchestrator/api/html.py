@@ -14,6 +14,9 @@ MOST = 40
 SHARES = ("accuracy", "zero_shot", "worst", "held_out", "gain", "alone", "personal", "margin")
 """Columns that are percentages."""
 
+COMPARED = ("alone", "personal", "gain", "margin")
+"""The columns of `Result.clients` that compare the federation with an owner alone."""
+
 
 def paragraph(text: str) -> str:
     """A line of text."""
@@ -48,3 +51,22 @@ def _of_cells(head: Iterable[str], rows: Iterable[Iterable[str]]) -> str:
 
 def _cell(name: str, value: Any) -> str:
     return percent(value) if value is None or (name in SHARES and not isinstance(value, str)) else str(value)
+
+
+def of_result(report: Report, clients: Sequence[Mapping[str, Any]]) -> str:
+    """A result: its accuracies, a row for each client, and the verdict."""
+    held_out = [
+        {"domain": name, "zero_shot": held.zero_shot, "accuracy": held.final}
+        for name, held in report.accuracy.held_out.items()
+    ]
+    reason = f" ({report.reason})" if report.reason else ""
+    head = f"{report.run}: {report.status}{reason}, version {report.version}. Accuracy "
+    compared = [name for name in COMPARED if any(row.get(name) is not None for row in clients)]
+    parts = [
+        paragraph(head + " → ".join(map(percent, report.accuracy.change()))),
+        table(clients, ("client", "images", "zero_shot", "accuracy", *compared)),
+        _verdict(report),
+    ]
+    if held_out:
+        parts += [paragraph("Nobody trains on:"), table(held_out, ("domain", "zero_shot", "accuracy"))]
+    return "".join(parts)

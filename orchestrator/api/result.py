@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 from quorate.infra import settings
 from quorate.orchestrator.api.hints import python_hints
-from quorate.orchestrator.api.html import _verdict, paragraph, table
+from quorate.orchestrator.api.html import COMPARED, of_result, paragraph
 from quorate.orchestrator.formatting import percent
 from quorate.orchestrator.reports import summary
 from quorate.orchestrator.reports._topics import topics
@@ -18,6 +18,7 @@ from quorate.orchestrator.reports.verdict import verdicts
 from quorate.orchestrator.storage import run_folder
 from quorate.orchestrator.storage.journal import read_journal
 from quorate.orchestrator.storage.model_lookup import Wanted
+from quorate.schemas.adaptation import Adaptation
 from quorate.schemas.adapter import AdapterFacts
 from quorate.schemas.class_scores import ClassScores
 from quorate.schemas.errors import ConfigError, DataError
@@ -39,9 +40,6 @@ if TYPE_CHECKING:
 
 Row = dict[str, Any]
 """A row of a table, by column."""
-
-COMPARED = ("alone", "personal", "gain", "margin")
-"""The columns of `Result.clients` that compare the federation with an owner alone."""
 
 
 class Result:
@@ -85,21 +83,7 @@ class Result:
     def _repr_html_(self) -> str:
         if not self._has_scores:
             return paragraph(f"{self.name}: version {self.version}, without the scores of its run")
-        held_out = [
-            {"domain": name, "zero_shot": held.zero_shot, "accuracy": held.final}
-            for name, held in self.details.accuracy.held_out.items()
-        ]
-        reason = f" ({self.details.reason})" if self.details.reason else ""
-        head = f"{self.name}: {self.details.status}{reason}, version {self.details.version}. Accuracy "
-        compared = [name for name in COMPARED if any(row.get(name) is not None for row in self.clients)]
-        parts = [
-            paragraph(head + " → ".join(map(percent, self.details.accuracy.change()))),
-            table(self.clients, ("client", "images", "zero_shot", "accuracy", *compared)),
-            _verdict(self.details),
-        ]
-        if held_out:
-            parts += [paragraph("Nobody trains on:"), table(held_out, ("domain", "zero_shot", "accuracy"))]
-        return "".join(parts)
+        return of_result(self.details, self.clients)
 
     @cached_property
     def details(self) -> Report:
@@ -136,6 +120,11 @@ class Result:
     def version(self) -> int:
         """The version of the model."""
         return self.details.version if self._has_scores else self._stored.version
+
+    @property
+    def adaptation(self) -> Adaptation | None:
+        """What `adapt` has done last, with its comparison; None for a model that was not adapted."""
+        return None if isinstance(self._stored, Report) else next(reversed(self._stored.adaptations), None)
 
     @property
     def accuracy(self) -> float | None:

@@ -32,6 +32,7 @@ COMMANDS = {
     "cancel": "Ask a run to stop. Its last version stays.",
     "evaluate": "Score a model on labelled images, or compare two models.",
     "review": "Find the images whose labels are probably wrong.",
+    "adapt": "Adapt a model to your site with a few labelled images.",
     "predict": "Classify images with the result of a run.",
     "export": "Write the result of a run for open_clip, with a model card.",
     "serve": "Serve a model over HTTP, with a page to try it on.",
@@ -56,7 +57,7 @@ COMMANDS = {
 _GROUPS = {
     "Train": ("demo", "init", "check", "run", "list"),
     "Read the results": ("runs", "report", "compare", "evaluate", "review"),
-    "Use a model": ("predict", "serve", "export"),
+    "Use a model": ("adapt", "predict", "serve", "export"),
     "Coordinate sites": ("up", "site", "submit", "watch", "cancel"),
     "At a site": ("join", "approve", "ledger"),
     "On your own servers": ("worker", "service", "gateway", "relay", "keys", "key-holder"),

@@ -100,7 +100,9 @@ def print_result(report: Report, folder: Path, *, as_json: bool, verbose: bool =
         else:
             plain_text._print_sentences([line], console)
     if report.status == "finished" and _has_model_for_visitors(folder):
-        formatting.print_lines(console, "for the images of a site that took no part, predict with --group visitors")
+        formatting.print_lines(
+            console, "for a site that took no part: quorate adapt, or without labels --group visitors"
+        )
 
 
 def _has_model_for_visitors(folder: Path) -> bool:

@@ -54,6 +54,9 @@ def lasting_file(wanted: Wanted, folder: Path = Path()) -> Path:
 def read(path: str | Path) -> Adapter:
     """The adapter to start from. Raises ConfigError."""
     found = run_folder.read_run_adapter(Path(path))
+    if found.facts.adaptations:
+        hint = f"start from its parent, {found.facts.adaptations[0].parent}"
+        raise ConfigError(f"start_from: {path} is an adapted model, which belongs to one site", hint=hint)
     if found.facts.client is not None:
         hint = "start from the shared model, in the folder above `clients`"
         raise ConfigError(f"start_from: {path} is the personal model of {found.facts.client}", hint=hint)
@@ -84,10 +87,11 @@ def split_of(adapter: Adapter, file: Path) -> SplitRecord | None:
     """The record in the folder of the adapter's run. An export has none, but that folder may still be here."""
     if (file.parent / run_folder.REPORT).is_file() or snapshots.split_version(file.parent.name)[1] is not None:
         return run_folder.read_split(file.parent)
-    folder = run_folder.FOLDER / adapter.facts.run
+    folder, steps = run_folder.FOLDER / adapter.facts.run, adapter.facts.adaptations
+    sha256 = steps[0].parent_sha256 if steps else adapter.facts.sha256
     for name in (run_folder.ADAPTER, run_folder.BEST):
         with suppress(ConfigError):
-            if read(folder / name).facts.sha256 == adapter.facts.sha256:
+            if read(folder / name).facts.sha256 == sha256:
                 return run_folder.read_split(folder)
     return None
 

@@ -4,8 +4,8 @@ from quorate.schemas.adapter import AdapterFacts
 
 FOR_OWNERS = (
     "**This model is for the owners that trained it.** It also reads inner blocks of the image tower, which learn the "
-    "owners' cameras too. For images of any other site, use the model for visitors (`--group visitors`). The figures "
-    "for held-out owners below are those of that model."
+    "owners' cameras too. Any other site should label a few images and run `quorate adapt`. Without labels it can "
+    "use the model for visitors (`--group visitors`). The figures for held-out owners below are those of that model."
 )
 FOR_VISITORS = (
     "**This model is for sites that took no part.** It reads only the embedding. Of the figures below, only those for "

@@ -3,7 +3,8 @@
 import contextlib
 import json
 import shutil
-from collections.abc import Collection
+from collections.abc import Collection, Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 from pydantic import ValidationError
@@ -11,6 +12,7 @@ from pydantic import ValidationError
 from quorate.infra import settings
 from quorate.infra.runtime import connect_blobs
 from quorate.orchestrator.export import _self_check, decoding_copy, model_card
+from quorate.orchestrator.export.export_copy import copy_export
 from quorate.orchestrator.storage import _lineage, run_folder
 from quorate.orchestrator.storage.journal import read_journal
 from quorate.orchestrator.storage.model_lookup import Wanted
@@ -137,15 +139,32 @@ def export_file(file: Path, wanted: Wanted, to: Path, *, onnx: bool = False, sin
     """
     if single_output and not onnx:
         raise ConfigError("only the ONNX model can have a single output", hint="add --onnx")
-    if not run_folder.is_of_run_folder(file):
-        hint = f"export its run, {run_folder.FOLDER}/{run_folder.checked_adapter(file).facts.run}, or copy the export"
-        raise ConfigError(f"a model card needs the report of the run, which is not beside {file}", hint=hint)
-    if to.exists():
-        raise ConfigError(f"{to} exists already", hint="name a new folder")
+    check_target(to)
     if onnx:
         onnx_model.require_libraries()
+    write = _export_opened if run_folder.is_of_run_folder(file) else copy_export
     with site_weights(wanted):
-        return _export_opened(open_file(file, wanted), to, onnx=onnx, single_output=single_output)
+        return write(open_file(file, wanted), to, onnx=onnx, single_output=single_output)
+
+
+def check_target(to: Path) -> None:
+    """Raises ConfigError unless the folder of an export is new."""
+    if to.exists():
+        raise ConfigError(f"{to} exists already", hint="name a new folder")
+
+
+@contextmanager
+def new_export(opened: Opened, to: Path, lineage: object, clients: dict[str, Adapter] | None = None) -> Iterator[Path]:
+    """A temporary folder with all files of a model but its card. After the block, it is checked and moved to `to`."""
+    model, tag = opened.classifier, _export.tag(opened.adapter.facts.backbone)
+    with run_folder.atomic_folder(to) as part:
+        if tag is None:
+            _export.write(model.features.backbone, part / backbone_copy.FOLDER)
+            backbone_copy.record(opened.adapter.facts, part)
+        _write_all(part, opened, clients or {}, lineage)
+        yield part
+        if not (tag and opened.wanted.weights):  # load.py would download the tag, perhaps on a machine without internet
+            _self_check.check(part, model)
 
 
 def _export_opened(opened: Opened, to: Path, *, onnx: bool, single_output: bool) -> str:
@@ -157,11 +176,7 @@ def _export_opened(opened: Opened, to: Path, *, onnx: bool, single_output: bool)
     clients = personal_adapters(adapter, events, connect_blobs(environment, warn_once)) if are_stored else {}
     _refuse_other_backbones(adapter, clients)
     lineage = [run.model_dump(mode="json") for run in _lineage.lineage(report.run, adapter.facts.version, events)]
-    with run_folder.atomic_folder(to) as part:
-        if tag is None:
-            _export.write(model.features.backbone, part / backbone_copy.FOLDER)
-            backbone_copy.record(adapter.facts, part)
-        _write_all(part, opened, clients, lineage)
+    with new_export(opened, to, lineage, clients) as part:
         difference = onnx_model.write(model, part / "model.onnx", single_output=single_output) if onnx else None
         card = model_card.CardData(
             _shown(adapter.facts), report, tuple(events), tag, size(adapter.tensors), is_personal, tuple(clients),
@@ -170,8 +185,6 @@ def _export_opened(opened: Opened, to: Path, *, onnx: bool, single_output: bool)
             onnx_flags=() if single_output else model._flags.names,
         )  # fmt: skip
         (part / "README.md").write_text(model_card.write(card), encoding="utf-8")
-        if not (tag and wanted.weights):  # load.py would download the tag, perhaps on a machine without internet
-            _self_check.check(part, model)
     return card.personal_note
 
 
@@ -188,7 +201,7 @@ def _write_all(folder: Path, opened: Opened, clients: dict[str, Adapter], lineag
 def _other_models(adapter: Adapter, clients: dict[str, Adapter]) -> dict[Path, Adapter]:
     """The personal models, and the one for visitors, by their folders in the export."""
     models = {Path(CLIENTS, name): own for name, own in clients.items()}
-    if adapter.facts.inner_blocks and adapter.facts.client is None:
+    if adapter.facts.inner_blocks and not adapter_file.is_own(adapter.facts):
         models[Path(VISITORS)] = adapter_file.of_group(adapter, VISITORS)
     return models
 

@@ -43,6 +43,8 @@ LIBRARIES = ("torch", "open_clip_torch")
 
 TEXTS_USAGE = " --text TEXT --text TEXT..."
 
+TRUST_THE_PROGRAM = "torch may unpickle parts of `adapter.pt2`, so load it only if you trust its source."
+
 PURPOSE = {
     "single_label": "distinguishes {} classes",
     "multi_label": "gives an image any of {} labels, each with a probability of its own",
@@ -149,6 +151,19 @@ def _head(card: CardData, clients: int) -> list[str]:
     ]
 
 
+def commands(usage: str = "") -> str:
+    """The block that installs the libraries and classifies images."""
+    requirements = " ".join(f"{name}=={version(name).partition('+')[0]}" for name in LIBRARIES)  # without `+cpu`
+    return f"```sh\npip install {requirements}\npython load.py IMAGE_OR_FOLDER...{usage}\n```"
+
+
+def onnx_content(facts: AdapterFacts, flags: Sequence[str], difference: float) -> str:
+    """What the table of files says of model.onnx."""
+    outputs = ", ".join(f"`{name}`" for name in ("probabilities" if facts.classes else "embeddings", *flags))
+    checked = f"on drawn test pictures onnxruntime differs from torch by {difference:.1g} at most"
+    return f"preprocessed `images` to {outputs}, image tower included; {checked}"
+
+
 def _use(card: CardData) -> list[str]:
     output, usage = ("probabilities", "") if card.facts.classes else ("embeddings", TEXTS_USAGE)
     rows = [
@@ -164,22 +179,19 @@ def _use(card: CardData) -> list[str]:
     if card.facts.inner_blocks and not card.facts.client:
         rows.append(("`visitors/`", "the same files for the model for sites that took no part"))
     if card.onnx_difference is not None:
-        checked = f"on drawn test pictures onnxruntime differs from torch by {card.onnx_difference:.1g} at most"
-        outputs = ", ".join(f"`{name}`" for name in (output, *card.onnx_flags))
-        rows.append(("`model.onnx`", f"preprocessed `images` to {outputs}, image tower included; {checked}"))
+        rows.append(("`model.onnx`", onnx_content(card.facts, card.onnx_flags, card.onnx_difference)))
     if card.tag is None:
         rows.append(("`backbone/`", "the frozen CLIP, in open_clip's `local-dir:` layout"))
     if card.clients:
         rows.append(("`clients/OWNER/`", f"the same files for the personal models of {len(card.clients)} owners"))
-    requirements = " ".join(f"{name}=={version(name).partition('+')[0]}" for name in LIBRARIES)  # without `+cpu`
     return [
         "## Use",
         *for_whom(card.facts, is_for_visitors=card.is_for_visitors),
-        f"```sh\npip install {requirements}\npython load.py IMAGE_OR_FOLDER...{usage}\n```",
+        commands(usage),
         table(("file", "content"), rows),
         *([FITS[card.fit]] if card.fit else []),
         "The export was made with these versions. Another version of torch may not load `adapter.pt2`.",
-        "torch may unpickle parts of `adapter.pt2`, so load it only if you trust its source.",
+        TRUST_THE_PROGRAM,
         f"Backbone: {text(_backbone(card))}, fingerprint `{card.facts.backbone_fingerprint}`. "
         f"{OTHER_BACKBONES[card.is_cached]}",
     ]

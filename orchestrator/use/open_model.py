@@ -39,7 +39,7 @@ class Opened:
     def name(self) -> str:
         """Its run and version, and whose model it is."""
         facts = self.adapter.facts
-        whose = facts.client or facts.group or self.wanted.group
+        whose = "adapted" if facts.adaptations else facts.client or facts.group or self.wanted.group
         return f"{facts.run}@{facts.version}" + (f" ({whose})" if whose else "")
 
 
@@ -101,10 +101,12 @@ def _with_error_rate(adapter: Adapter, error_rate: float | None, folder: Path) -
 
 def _notes(model: Classifier, plugins: Collection[str] | None) -> Iterator[str]:
     facts = model.facts
+    if facts.adaptations:
+        return
     if facts.client is None and has_personal_models(facts.method.name, plugins):
         yield f"this is the shared model, but {facts.method.name} trains personal ones: --client takes one"
     if facts.client is None and facts.inner_blocks:
-        yield "this model is for the owners that trained it; for images of another site, add --group visitors"
+        yield "this model is for the owners that trained it; at another site, use quorate adapt or --group visitors"
     if "unfamiliar" not in model._flags.names:
         yield "this model has no flag for unfamiliar images (a new run of logistic on 100 or more images has one)"
     if facts.doubt and facts.doubt.why_no_promise:

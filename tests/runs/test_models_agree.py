@@ -58,9 +58,10 @@ MODELS = {
     "best": [Name("joint", {"best": True}), *map(Name, ("joint@best", "runs/joint/best.safetensors"))],
     "earlier": [Name("joint", {"version": 0}), Name("joint@0"), Name("runs/joint@0")],
     "visitors": [*(Name(name, {"group": "visitors"}) for name in ("joint", "exported")), Name("exported/visitors")],
-    "adapted": [Name("joint", {"client": "flat-0"})],
+    "blended": [Name("joint", {"client": "flat-0"})],
     "personal": [Name("alone", {"client": "flat-0"}), Name("each", {"client": "flat-0"}), Name("each/clients/flat-0")],
     "group": [Name("mixed", {"group": "heads"}), Name("mixed", {"client": "noisy-0"})],
+    "adapted": [Name("adapted"), Name("adapted/adapter.safetensors")],
     "unfinished": [Name("r"), Name("runs/r"), Name("r@2")],
     "at a site": [Name("kept", {"site": "north/site.yaml"}), Name("kept@2", {"site": "north/site.yaml"})],
 }  # fmt: skip
@@ -89,6 +90,7 @@ def folder(tmp_path_factory):
         paint(folder / "new", domains=("striped",), per_class=2)
         joint = quorate.run(logistic(evaluate={"personal": True, "every": 1}), name="joint", verbose=False)
         joint.export("exported")
+        quorate.adapt("exported", folder / "images" / "noisy", to="adapted", verbose=False)
         shutil.copy(joint.adapter_file, "lone.safetensors")
         quorate.run(asked(1, method={"name": "local_only"}), name="alone", verbose=False).export("each")
         feddf = {"name": "feddf", "params": {"adapters": ADAPTERS}}
@@ -183,7 +185,9 @@ def test_every_command_and_python_give_the_same_answers(kind, name, expected, mo
         assert printed("evaluate", "joint", "new", "--against", name.name, "--json")["other"]["sha256"] == sha256
 
 
-@pytest.mark.parametrize("kind", ["best", "earlier", "visitors", "adapted", "group", "unfinished", "at a site"])
+@pytest.mark.parametrize(
+    "kind", ["best", "earlier", "visitors", "blended", "group", "adapted", "unfinished", "at a site"]
+)
 def test_an_export_holds_the_model_that_its_options_name(kind, expected, tmp_path):
     printed("export", *MODELS[kind][0].words, "--to", str(tmp_path / "export"))
     sha256, rows = expected[kind]
@@ -221,7 +225,8 @@ def test_an_export_knows_its_model_and_says_where_the_scores_are():
     for call in (model.report, lambda: quorate.compare([model])):
         with pytest.raises(ConfigError, match="load its run, runs/joint"):
             call()
-    assert "export its run, runs/joint" in refusal("export", "exported", "--to", "again")
+    for other in (["lone.safetensors"], ["exported", "--group", "visitors"]):
+        assert "export its run, runs/joint" in refusal("export", *other, "--to", "again")
     for option in (["--best"], ["--version", "10"]):
         assert "holds only version 12" in refusal("predict", "exported", "new", *option)
 

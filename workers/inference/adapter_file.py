@@ -12,13 +12,14 @@ import torch
 from pydantic import ValidationError
 
 from quorate.infra import files
+from quorate.schemas.adaptation import Adaptation
 from quorate.schemas.adapter import PERSONAL, PRIVATE, AdapterFacts
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import CodecError, ConfigError
 from quorate.schemas.messages import ALL, VISITORS
 from quorate.schemas.validation_errors import error_text
 from quorate.workers.methods._visitors import on_embedding
-from quorate.workers.tensors import Tensors, fingerprint, is_finite, metadata, pack, unpack
+from quorate.workers.tensors import Tensors, below, fingerprint, is_finite, metadata, pack, unpack
 
 LARGEST = 4 * 2**30
 """Bytes of the largest adapter file: as many as the tensors of a run may have."""
@@ -64,7 +65,7 @@ def of_group(adapter: Adapter, group: str | None) -> Adapter:
     A model that takes statistics of inner blocks has one for visitors too, on the embedding.
     Raises ConfigError if there is no such group, or if there are several and none is for visitors.
     """
-    if group == VISITORS and adapter.facts.inner_blocks and adapter.facts.client is None:
+    if group == VISITORS and adapter.facts.inner_blocks and not is_own(adapter.facts):
         tensors = on_embedding(adapter.tensors)
         of_owners = {"inner_blocks": False, "thresholds": (), "doubt": None}
         changes = of_owners | {"sha256": fingerprint(tensors)}
@@ -91,6 +92,33 @@ def by_group(adapter: Adapter) -> dict[str, Tensors]:
         group, slash, inner = name.partition("/")
         models.setdefault(group if slash else ALL, {})[inner if slash else name] = tensor
     return models
+
+
+def is_own(facts: AdapterFacts) -> bool:
+    """Whether this is one owner's own model: a personal or an adapted one."""
+    return facts.client is not None or bool(facts.adaptations)
+
+
+def personal_steps(tensors: Tensors) -> list[Tensors]:
+    """The tensors of each PersonalModel, beginning with the one on the shared model."""
+    steps = []
+    while tensors := below(PERSONAL, tensors):
+        steps.append({name: tensor for name, tensor in tensors.items() if not name.startswith(PERSONAL)})
+    return steps
+
+
+def with_adaptation(adapter: Adapter, step: Adaptation, tensors: Tensors) -> Adapter:
+    """The adapter with one more PersonalModel. Its flags, thresholds and calibration no longer hold."""
+    prefix = PERSONAL * (len(personal_steps(adapter.tensors)) + 1)
+    tensors = adapter.tensors | {prefix + name: tensor.contiguous() for name, tensor in tensors.items()}
+    changes = {
+        "classes": (*adapter.facts.classes, *step.new_classes),
+        "adaptations": (*adapter.facts.adaptations, step),
+        "sha256": fingerprint(tensors),
+        "thresholds": (),
+        "doubt": None,
+    }
+    return Adapter(adapter.facts.model_copy(update=changes), tensors)
 
 
 def shared_part(adapter: Adapter) -> Tensors:

@@ -3,6 +3,7 @@
 import io
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, field, replace
+from itertools import accumulate
 from pathlib import Path
 from typing import Any
 
@@ -12,7 +13,7 @@ from pydantic import ValidationError
 from torch import nn
 
 from quorate.schemas import experiment
-from quorate.schemas.adapter import PERSONAL, PRIVATE, AdapterFacts
+from quorate.schemas.adapter import PRIVATE, AdapterFacts
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import ConfigError, DataError, PluginError
 from quorate.schemas.experiment import Experiment, Model
@@ -26,7 +27,7 @@ from quorate.workers.device import CPU, within_memory
 from quorate.workers.inference._answer import Answer
 from quorate.workers.inference._familiar import distance_of
 from quorate.workers.inference._flags import Flags
-from quorate.workers.inference.adapter_file import Adapter, shared_part
+from quorate.workers.inference.adapter_file import Adapter, is_own, personal_steps, shared_part
 from quorate.workers.method import Method
 from quorate.workers.models._inner_blocks import inner_blocks
 from quorate.workers.objectives import log_odds
@@ -123,6 +124,17 @@ class Classifier:
     def _blocks(self) -> tuple[int, ...]:
         """The inner blocks whose statistics the module takes."""
         return inner_blocks(self.features.backbone).numbers if self.facts.inner_blocks else ()
+
+    @property
+    def widths(self) -> tuple[int, ...]:
+        """The lengths of the parts of a feature: the embedding, and then the statistics of inner blocks."""
+        backbone = self.features.backbone
+        return (backbone.dim, *(inner_blocks(backbone).statistics if self.facts.inner_blocks else ()))
+
+    def inputs_of_head(self, features: torch.Tensor) -> torch.Tensor:
+        """Raw features (B, D) as a PersonalModel on top of this model gets them."""
+        x = features.half().float()
+        return UnitParts(self.widths).forward(x) if self.facts.inner_blocks else x
 
     def classify(self, paths: Sequence[Path]) -> Iterator[torch.Tensor | Unreadable]:
         """For each image file, in order, its probabilities float32 (K,), or why it cannot be read."""
@@ -228,9 +240,9 @@ def attached(adapter: Adapter, features: Features, allowed: Collection[str] | No
     if facts.inner_blocks and not (method.traits.inner_blocks and setting.statistics):
         raise ConfigError("the adapter takes statistics of inner blocks, but its method or its backbone has none")
     shared = shared_part(adapter)
-    private, personal = below(PRIVATE, adapter.tensors), below(PERSONAL, adapter.tensors)
+    private, personal = below(PRIVATE, adapter.tensors), personal_steps(adapter.tensors)
     widths = (setting.dim, *setting.statistics)
-    if personal and not fits(personal, len(setting.texts), sum(widths) if method.traits.cached else None):
+    if not _steps_fit(personal, facts, len(setting.texts), sum(widths) if method.traits.cached else None):
         raise ConfigError("the tensors of the personal model do not fit the classes and the backbone of the adapter")
     if contradiction := _contradiction(adapter, method, setting, shared, private):
         raise ConfigError(f"the adapter does not belong to method {facts.method.name}: {contradiction}")
@@ -240,14 +252,22 @@ def attached(adapter: Adapter, features: Features, allowed: Collection[str] | No
     except Exception as e:  # whatever a method or torch raises here, these are not the method's tensors
         reason = " ".join(str(e).split())[:200]
         raise ConfigError(f"the tensors of the adapter do not fit method {facts.method.name}: {reason}") from e
-    if personal:
-        settled = PersonalModel(settled, personal)
+    for step in personal:
+        settled = PersonalModel(settled, step)
     if setting.statistics:
         settled = nn.Sequential(UnitParts(widths), settled)
     temperature = facts.doubt.temperature if facts.doubt else 1.0
     module = Probabilities(settled, cached=method.traits.cached, objective=facts.objective, temperature=temperature)
     flags = Flags(facts.doubt, distance_of(shared, widths))
     return Classifier(facts, features, module.eval().requires_grad_(False), flags)
+
+
+def _steps_fit(steps: Sequence[Tensors], facts: AdapterFacts, logits: int, dim: int | None) -> bool:
+    """Whether there is a PersonalModel for each adaptation, after at most one of the run, and each has its classes."""
+    added = [len(step.new_classes) for step in facts.adaptations]
+    added = [0, *added] if len(steps) > len(added) else added
+    sizes = [logits + total for total in accumulate(added)]
+    return len(steps) == len(sizes) and all(fits(step, size, dim) for step, size in zip(steps, sizes, strict=True))
 
 
 def _contradiction(adapter: Adapter, method: Method, setting: Setting, shared: Tensors, private: Tensors) -> str:
@@ -261,7 +281,7 @@ def _contradiction(adapter: Adapter, method: Method, setting: Setting, shared: T
     personal = type(method).personal is not Method.personal
     if private and not personal:
         return "the adapter is one client's, but the method has no personal models"
-    if (len(shared) < len(adapter.tensors)) != (facts.client is not None):
+    if (len(shared) < len(adapter.tensors)) != is_own(facts):
         return "the adapter has either the name or the tensors of a client, but not both"
     if facts.group is not None and not method.traits.groups:
         return f"the adapter is for group {facts.group}, but the method has no groups"
@@ -289,7 +309,7 @@ def _setting(facts: AdapterFacts) -> experiment.Setting:
             backbone=facts.backbone,
             inner_blocks=facts.inner_blocks,
             prompts=facts.prompts,
-            classes=facts.classes or None,
+            classes=facts.classes_of_run or None,
         )
         original = Experiment(
             name=facts.run,
@@ -301,4 +321,4 @@ def _setting(facts: AdapterFacts) -> experiment.Setting:
         )
     except ValidationError as e:
         raise ConfigError(f"the adapter's facts are not valid: {error_text(e, Experiment)}") from None
-    return experiment.Setting(experiment=original, classes=facts.classes, fingerprint=facts.backbone_fingerprint)
+    return experiment.Setting(experiment=original, classes=facts.classes_of_run, fingerprint=facts.backbone_fingerprint)

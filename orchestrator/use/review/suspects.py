@@ -1,7 +1,7 @@
 """Ranks images by how much the other images contradict their labels."""
 
 from collections import defaultdict
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from itertools import compress
 from pathlib import Path
 
@@ -12,6 +12,7 @@ from quorate.orchestrator.discovery.image_shapes import choose_fit
 from quorate.orchestrator.discovery.labelled import Labelled
 from quorate.orchestrator.discovery.new_experiment import PHOTOS, _backbone
 from quorate.orchestrator.formatting import listed
+from quorate.orchestrator.use.labelled_features import readable_features
 from quorate.orchestrator.use.review.left_out_scores import left_out_scores
 from quorate.schemas._suspect import Suspect
 from quorate.schemas.errors import ConfigError, DataError
@@ -23,7 +24,6 @@ from quorate.workers.data.features import Features
 from quorate.workers.data.owners import Owner, Owners
 from quorate.workers.data.train_test_split import all_for_testing
 from quorate.workers.governance.refusals import of_backbone
-from quorate.workers.pixels import image_files
 from quorate.workers.plugins import load
 
 FEWEST_UNITS = 5
@@ -57,19 +57,7 @@ def with_features(labelled: Labelled, model: Model, cache: Path) -> tuple[Labell
     """The images that can be read, and their frozen features (N, D). Raises DataError, PluginError."""
     plain = Features(load("quorate.workers.models", model.backbone), cache)
     features = image_features(plain, with_statistics=model.inner_blocks)
-    try:
-        return labelled, features.images(labelled.images.paths).features
-    except DataError:
-        readable = labelled.without(dict(_unreadable(labelled.images.paths)))
-        return readable, features.images(readable.images.paths).features
-
-
-def _unreadable(paths: Iterable[Path]) -> Iterator[tuple[int, str]]:
-    for place, path in enumerate(paths):
-        try:
-            image_files.verify(path)
-        except DataError as e:
-            yield place, str(e)
+    return readable_features(labelled, features)
 
 
 def check_enough(labelled: Labelled) -> None:

@@ -1,0 +1,143 @@
+"""What a few labels give a site that took no part: the table of docs/adapt.md, and docs/images/new-site.png.
+
+A hash divides each owner's images into two halves. The labels come from the first, on which the settings of
+`quorate adapt` were chosen. All figures are from the second.
+"""
+
+import zlib
+from collections import defaultdict
+from collections.abc import Iterator
+from contextlib import chdir
+from dataclasses import dataclass
+from pathlib import Path
+from statistics import fmean
+from tempfile import TemporaryDirectory
+
+import click
+import numpy as np
+import torch
+from matplotlib.axes import Axes
+from matplotlib.figure import Figure
+
+import quorate
+from benchmarks import markdown
+from benchmarks.photos import experiments
+from benchmarks.photos.plot import ALONE, GREY, JOINT
+from quorate.infra import logs
+from quorate.schemas.experiment import Experiment
+from quorate.workers import few_labels
+from quorate.workers.few_labels import Labels
+from quorate.workers.inference.classifier import Classifier
+
+PER_CLASS, DRAWS = (0, 1, 2, 5, 10), 20
+ADAPTED, FROM_ZERO_SHOT, LABELS_ALONE = "the others' model, adapted", "zero-shot, adapted", "the labels alone"
+COLOURS = {ADAPTED: JOINT, FROM_ZERO_SHOT: GREY, LABELS_ALONE: ALONE}
+PICTURE = Path(__file__).parents[2] / "docs" / "images" / "new-site.png"
+
+Scores = dict[tuple[str, int], float]
+"""Balanced accuracies by the model and the number of labels per class."""
+
+
+@dataclass(frozen=True)
+class NewSite:
+    """The images of a held-out owner, with the logits of the others' model, and with those of zero-shot."""
+
+    trained: Labels
+    zero_shot: Labels
+    is_test: torch.Tensor
+
+
+@click.command()
+@click.argument("sets", nargs=-1, required=True, type=click.Path(exists=True, resolve_path=True, path_type=Path))
+@click.option("--picture", default=PICTURE, type=click.Path(resolve_path=True, path_type=Path))
+def main(sets: tuple[Path, ...], picture: Path) -> None:
+    """Each of SETS is a folder OWNER/CLASS/IMAGE."""
+    logs.set_up_library()
+    with TemporaryDirectory(prefix="quorate-bench-") as folder, chdir(folder):
+        found = {images.name: measure(images) for images in sets}
+    rows = [[f"`{name}`", model, *_cells(scores, model)] for name, scores in found.items() for model in COLOURS]
+    click.echo(markdown.table(["set", "labels per class", *map(str, PER_CLASS)], rows))
+    draw(found, picture)
+
+
+def measure(images: Path) -> Scores:
+    """The means over the owners, each of which is held out in turn, and over the draws of their labels."""
+    found, random = defaultdict(list), np.random.default_rng(0)
+    for cell in experiments.visitors([images]):
+        for key, score in scores_of(new_site(images, cell.experiment), random):
+            found[key].append(score)
+    return {key: fmean(scores) for key, scores in found.items()}
+
+
+def new_site(images: Path, experiment: Experiment) -> NewSite:
+    assert experiment.data is not None
+    (owner,) = experiment.data.hold_out
+    result = quorate.run(experiment, verbose=False)
+    files = sorted((images / owner).glob("*/*"))
+    is_test = [zlib.crc32(file.relative_to(images).as_posix().encode()) % 2 == 1 for file in files]
+    trained, zero_shot = (
+        _labels(model._classifier, files) for model in (result, quorate.load(result.folder, version=0))
+    )
+    return NewSite(trained, zero_shot, torch.tensor(is_test))
+
+
+def _labels(model: Classifier, files: list[Path]) -> Labels:
+    features, classes = model._image_features.images(files).features, model.facts.classes
+    y = torch.tensor([classes.index(file.parent.name) for file in files])
+    logits, x = model.module.logits(features), model.inputs_of_head(features)
+    return Labels(logits, x, y, torch.arange(len(y)), len(classes), model.widths)
+
+
+def scores_of(site: NewSite, random: np.random.Generator) -> Iterator[tuple[tuple[str, int], float]]:
+    starts = {ADAPTED: site.trained, FROM_ZERO_SHOT: site.zero_shot}
+    for model, labels in starts.items():
+        yield (model, 0), balanced_accuracy(labels.logits[site.is_test], labels.y[site.is_test])
+    starts[LABELS_ALONE] = site.trained
+    for count in PER_CLASS[1:]:
+        for is_labelled in (drawn(site, count, random) for _ in range(DRAWS)):
+            for model, labels in starts.items():
+                trust = 0.0 if model == LABELS_ALONE else few_labels.TRUST
+                tensors, test = few_labels.fit(labels.take(is_labelled), trust=trust), labels.take(site.is_test)
+                yield (model, count), balanced_accuracy(few_labels.answers(tensors, test), test.y)
+
+
+def drawn(site: NewSite, count: int, random: np.random.Generator) -> torch.Tensor:
+    """A mask of so many images of each class, or of all that the first half has."""
+    y, mask = site.trained.y, torch.zeros_like(site.is_test)
+    for label in y.unique():
+        mask[random.permutation(np.flatnonzero((y == label) & ~site.is_test))[:count]] = True
+    return mask
+
+
+def balanced_accuracy(logits: torch.Tensor, y: torch.Tensor) -> float:
+    found = logits.argmax(dim=1)
+    return fmean(float((found[y == label] == label).float().mean()) for label in y.unique())
+
+
+def _cells(scores: Scores, model: str) -> list[str]:
+    return [f"{100 * scores[model, count]:.1f}" if (model, count) in scores else "–" for count in PER_CLASS]
+
+
+def draw(found: dict[str, Scores], path: Path) -> None:
+    figure = Figure(figsize=(9.6, 3.2), layout="constrained")
+    panels = figure.subplots(1, len(found), sharey=True, squeeze=False)[0]
+    for axes, (name, scores) in zip(panels, found.items(), strict=True):
+        _draw_set(axes, scores)
+        axes.set_title(name, fontsize=11)
+    panels[0].set_ylabel("balanced accuracy, %")
+    figure.supxlabel("labelled images per class at a site that took no part", fontsize=10)
+    figure.legend(*panels[0].get_legend_handles_labels(), loc="outside upper center", ncols=3, frameon=False)
+    figure.savefig(path, dpi=160, metadata={"Software": None})
+
+
+def _draw_set(axes: Axes, scores: Scores) -> None:
+    for model, colour in COLOURS.items():
+        counts = [count for count in PER_CLASS if (model, count) in scores]
+        axes.plot(counts, [100 * scores[model, count] for count in counts], "o-", color=colour, label=model, ms=4)
+    axes.set(xticks=PER_CLASS, ylim=(20, 101))
+    axes.spines[["top", "right"]].set_visible(False)
+    axes.grid(axis="y", color="#EEEEEE")
+
+
+if __name__ == "__main__":
+    main()

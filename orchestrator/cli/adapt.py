@@ -1,0 +1,46 @@
+"""`quorate adapt`: a site's own model from a finished one and a few labelled images."""
+
+import shlex
+from pathlib import Path
+from typing import Any
+
+import click
+
+from quorate.infra import logs
+from quorate.orchestrator import formatting
+from quorate.orchestrator.api.starting_message import print_starting
+from quorate.orchestrator.cli._reading_options import READING, take_choices
+from quorate.orchestrator.cli.options import FILE
+from quorate.orchestrator.cli.result_options import MODEL, MODEL_NAME
+from quorate.orchestrator.storage.model_lookup import Wanted
+
+
+@click.command()
+@click.argument("model", type=MODEL_NAME)
+@click.argument("images", type=FILE)
+@click.option("--to", required=True, type=FILE, metavar="DIR", help="The new folder, which is an export.")
+@READING
+@MODEL
+def adapt(model: str, images: Path, to: Path, **options: Any) -> None:
+    """Adapt a MODEL (a run, an export or an adapter) to a few labelled IMAGES. Nothing leaves this machine.
+
+    IMAGES is a folder or a table that `quorate init` reads, an experiment, or a site.yaml. Five of each class are a
+    good start. They may lack classes of the model, and may have new ones.
+    """
+    print_starting(None)
+    from quorate.orchestrator.api import adapting  # noqa: PLC0415
+    from quorate.orchestrator.monitoring._encoding_status import showing_encoding  # noqa: PLC0415
+    from quorate.orchestrator.use.open_model import open_model  # noqa: PLC0415
+    from quorate.workers.device import use_exact_arithmetic  # noqa: PLC0415
+
+    logs.setup("error")
+    use_exact_arithmetic()
+    choices = take_choices(options)
+    adapting.check_target(to)
+    with open_model(Wanted(model, **options)) as parent, showing_encoding():
+        adapted = adapting.adapt_and_export(parent, images, choices, to)
+    for note in adapted.notes:
+        formatting.print_error(note)
+    folder = shlex.quote(formatting.path_text(to))
+    lines = [*adapting.summary(adapted), f"wrote {folder}", f"next: quorate evaluate {folder} OTHER_LABELLED_IMAGES"]
+    formatting.print_lines(formatting.stdout(), "\n".join(lines), wrap=True)

@@ -1,0 +1,74 @@
+"""Writes the export of an adapted model. Its card is made from the adapter's facts, because no run has made it."""
+
+from collections.abc import Iterator
+from pathlib import Path
+
+from quorate.orchestrator.export import bundle, model_card
+from quorate.orchestrator.export._markdown import code, table, text
+from quorate.orchestrator.formatting import counted
+from quorate.orchestrator.storage import _lineage, run_folder
+from quorate.orchestrator.use.adapting import check
+from quorate.orchestrator.use.adapting.adaptation import Adapted
+from quorate.orchestrator.use.open_model import site_weights
+from quorate.schemas.adaptation import Adaptation
+from quorate.schemas.adapter import AdapterFacts
+from quorate.schemas.base import canonical
+
+FILES = (
+    ("`load.py`", "loads CLIP, attaches the adapter, prints the most likely classes"),
+    ("`adapter.safetensors`", "the tensors and their metadata, for Quorate's commands"),
+    (
+        "`config.json`",
+        "classes in the order of the probabilities, backbone, preprocessing, the runs that it descends from",
+    ),
+    ("`split.json`", "short hashes of the labelled images, by which `quorate evaluate` knows them"),
+)
+LIMITS = (
+    "It is for images like those that it was adapted to. Measure it on others: `quorate evaluate MODEL IMAGES`.",
+    "It has no flag for unfamiliar images and promises no error rate, even if its parent did. It gives any image one "
+    "of its classes, also a blank one.",
+    "It treats all labelled classes as equally common. Its probabilities are only a rough guide.",
+)
+PRIVACY = (
+    "**The labelled images have no protection in this model.** The new weights are sums of their features, and show "
+    "whether a given image was among them, and its label. So does `split.json`. Any differential privacy of the parent "
+    "covers only the images of its own run. Pass this folder on only to those who may know that."
+)
+
+
+def write(adapted: Adapted, to: Path) -> None:
+    """Write the folder completely or not at all. Raises ConfigError, OSError."""
+    parent = adapted.parent
+    lineage = _lineage.recorded(str(parent.file.absolute()), run_folder.checked_adapter(parent.file).facts)
+    with site_weights(parent.wanted), bundle.new_export(adapted.model, to, lineage) as folder:
+        (folder / run_folder.SPLIT).write_bytes(canonical(adapted.record))
+        card = "\n\n".join(_card(adapted.model.adapter.facts)) + "\n"
+        (folder / "README.md").write_text(card, encoding="utf-8")
+
+
+def _card(facts: AdapterFacts) -> Iterator[str]:
+    step = facts.adaptations[-1]
+    yield "---\nlibrary_name: open_clip\npipeline_tag: image-classification\ntags: [clip, federated-learning]\n---"
+    yield f"# {facts.run}, adapted"
+    yield (
+        f"`quorate adapt` has fitted this model to {counted(step.images, 'labelled image')}. Its parent is "
+        f"{code(step.parent)}, with the SHA-256 `{step.parent_sha256}`. The parent's model card says who trained "
+        "it, and on what. Its figures do not describe this model."
+    )
+    yield from ("## Use", model_card.commands(), table(("file", "content"), FILES), model_card.TRUST_THE_PROGRAM)
+    yield from ("## Classes", *_classes(facts, step))
+    yield from ("## Accuracy", *_accuracy(step))
+    yield from ("## Limits of this model", "\n".join(f"- {limit}" for limit in LIMITS))
+    yield from ("## Privacy", PRIVACY)
+
+
+def _classes(facts: AdapterFacts, step: Adaptation) -> Iterator[str]:
+    kinds = {"Classes": facts.classes, "New": step.new_classes, "Without new images": step.unlabelled}
+    yield from (f"{kind}: {', '.join(map(text, names))}." for kind, names in kinds.items() if names)
+
+
+def _accuracy(step: Adaptation) -> Iterator[str]:
+    if step.check:
+        yield check.title(step.check)
+        yield table(("model", "balanced accuracy"), check.rows(step.check))
+    yield " ".join(check.verdict(step))

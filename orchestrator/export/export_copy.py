@@ -1,0 +1,39 @@
+"""Exports an export again, which adds an ONNX model where the run is not at hand."""
+
+import shutil
+from pathlib import Path
+
+from quorate.orchestrator.export.model_card import onnx_content
+from quorate.orchestrator.storage import run_folder
+from quorate.orchestrator.use.open_model import Opened
+from quorate.schemas.errors import ConfigError
+from quorate.workers.inference import onnx_model
+
+CARD, ONNX = "README.md", "model.onnx"
+ONNX_ROW = f"| `{ONNX}` |"
+
+
+def copy_export(opened: Opened, to: Path, *, onnx: bool, single_output: bool) -> str:
+    """Copy the folder of the model. Returns no note. Raises ConfigError if its card would not describe the copy."""
+    source, facts = opened.file.parent, opened.adapter.facts
+    is_export = opened.file.name == run_folder.ADAPTER and all((source / name).is_file() for name in (CARD, "load.py"))
+    if not is_export or facts != run_folder.checked_adapter(opened.file).facts:
+        hint = f"export its run, {run_folder.FOLDER}/{facts.run}"
+        raise ConfigError(f"a new model card needs the report of the run, which is not beside {opened.file}", hint=hint)
+    if to.resolve().is_relative_to(source.resolve()):
+        raise ConfigError(f"{to} is inside the export", hint="name a folder beside it")
+    with run_folder.atomic_folder(to) as part:
+        left_out = shutil.ignore_patterns("__pycache__", *([f"{ONNX}*"] if onnx else []))
+        shutil.copytree(source, part, ignore=left_out, dirs_exist_ok=True)
+        if onnx:
+            difference = onnx_model.write(opened.classifier, part / ONNX, single_output=single_output)
+            flags = () if single_output else opened.classifier._flags.names
+            _add_row(part / CARD, f"{ONNX_ROW} {onnx_content(facts, flags, difference)} |")
+    return ""
+
+
+def _add_row(card: Path, row: str) -> None:
+    """Put the row into the card's table of files, in place of an earlier one."""
+    lines = [line for line in card.read_text(encoding="utf-8").splitlines() if not line.startswith(ONNX_ROW)]
+    place = next((i + 1 for i, line in enumerate(lines) if line.startswith("| `load.py` |")), len(lines))
+    card.write_text("\n".join([*lines[:place], row, *lines[place:], ""]), encoding="utf-8")

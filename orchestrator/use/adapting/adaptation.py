@@ -1,0 +1,144 @@
+"""Adapts an opened model to labelled images."""
+
+from collections.abc import Iterator
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+import torch
+
+from quorate.infra import settings
+from quorate.orchestrator.discovery.labelled import Labelled, model_names, read_labelled
+from quorate.orchestrator.discovery.reading import Choices
+from quorate.orchestrator.formatting import listed
+from quorate.orchestrator.storage import run_folder
+from quorate.orchestrator.use.adapting.check import checked
+from quorate.orchestrator.use.labelled_features import readable_features
+from quorate.orchestrator.use.open_model import Opened
+from quorate.orchestrator.use.scoring.seen import record_of
+from quorate.schemas.adaptation import Adaptation
+from quorate.schemas.errors import ConfigError, DataError
+from quorate.schemas.splits import SplitRecord
+from quorate.schemas.validation_errors import suggestion
+from quorate.workers import few_labels
+from quorate.workers.data._scoring_split import joined, learned_from, record_of_training
+from quorate.workers.few_labels import Labels
+from quorate.workers.inference.adapter_file import Adapter, with_adaptation
+from quorate.workers.inference.classifier import Classifier, attached
+from quorate.workers.tensors import Tensors
+from quorate.workers.training import one_thread
+
+MOST_IMAGES = 10_000
+"""The check fits 20 models, whose time grows with the square of this number. For more images, train a run."""
+
+
+@dataclass(frozen=True)
+class Adapted:
+    """model: the new one. parent: the given one. record: knows the labelled images. notes: lines for the user."""
+
+    model: Opened
+    parent: Opened
+    record: SplitRecord
+    notes: tuple[str, ...]
+
+    @property
+    def step(self) -> Adaptation:
+        """What was done, and how the result compares."""
+        return self.model.adapter.facts.adaptations[-1]
+
+
+def adapt(parent: Opened, source: Path, choices: Choices) -> Adapted:
+    """The model for the images of a folder, a table, an experiment or a site. Raises ConfigError, DataError."""
+    _check_model(parent.classifier)
+    known = parent.adapter.facts.classes
+    labelled = read_labelled(source, choices, settings.read().cache, known)
+    _check_images(labelled, known)
+    labelled, features = readable_features(labelled, parent.classifier._image_features)
+    classes, y = _classes(labelled, known)
+    with one_thread(), torch.no_grad():
+        labels = _as_labels(parent.classifier, features, y, labelled, len(classes))
+        check, temperature = checked(labels, _is_seen(parent, labelled))
+        tensors = few_labels.fit(labels, temperature=temperature)
+    step = Adaptation(
+        parent=parent.name,
+        parent_sha256=parent.adapter.facts.sha256,
+        images=len(y),
+        new_classes=classes[len(known) :],
+        unlabelled=tuple(name for place, name in enumerate(classes) if place not in y),
+        check=check,
+    )
+    left_out = (f"left out: {reason}" for reason in labelled.unreadable)
+    notes = (*labelled.notes, *left_out, *_warnings(step, known, len(set(y))))
+    return Adapted(_with_step(parent, step, tensors), parent, _record(parent, labelled), notes)
+
+
+def _check_model(model: Classifier) -> None:
+    facts = model.facts
+    if facts.objective != "single_label":
+        kind = "captions" if facts.objective == "captions" else "several labels per image"
+        hint = "train a run with start_from instead"
+        raise ConfigError(f"only a model with one class per image can be adapted, and this one has {kind}", hint=hint)
+    if not model.module.cached:
+        hint = "adapt a model of logistic, or train a run with start_from"
+        raise ConfigError("this model changes the image tower, and adapting needs frozen features", hint=hint)
+
+
+def _check_images(labelled: Labelled, known: tuple[str, ...]) -> None:
+    images = labelled.images
+    if images.objective != "single_label":
+        raise DataError("the images have several labels each", hint="adapting needs one class per image")
+    if len(images) > MOST_IMAGES:
+        hint = "take a part of them, or train a run with start_from"
+        raise DataError(f"adapting takes at most {MOST_IMAGES:,} images, and there are {len(images):,}", hint=hint)
+    _classes(labelled, known)
+
+
+def _classes(labelled: Labelled, known: tuple[str, ...]) -> tuple[tuple[str, ...], list[int]]:
+    """The model's classes and then the new ones, and each image's place among them. Raises DataError."""
+    found = [label for (label,) in labelled.labels]
+    names = model_names(found, known)
+    if not names:
+        raise DataError(
+            f"the model knows none of the classes of these images: {listed(sorted(set(found)), 5)}",
+            hint=f"add images of a class that it has, or use --rename; it has {listed(known, 5)}",
+        )
+    classes = (*known, *sorted(set(found) - names.keys()))
+    return classes, [classes.index(names.get(label, label)) for label in found]
+
+
+def _as_labels(model: Classifier, features: torch.Tensor, y: list[int], labelled: Labelled, classes: int) -> Labels:
+    logits = model.module.logits(features.half().float())
+    units = torch.from_numpy(labelled.units)
+    return Labels(logits, model.inputs_of_head(features), torch.tensor(y), units, classes, model.widths)
+
+
+def _is_seen(parent: Opened, labelled: Labelled) -> torch.Tensor:
+    """For each image, whether the given model is known to have learned from it or from its group."""
+    if (record := record_of(parent, labelled, parent.wanted.site)) is None:
+        return torch.zeros(len(labelled.images), dtype=torch.bool)
+    same, related = learned_from(labelled.images, record)
+    return torch.from_numpy(same | related)
+
+
+def _record(parent: Opened, labelled: Labelled) -> SplitRecord:
+    """The labelled images, with those of earlier steps. The images of the run stay in its own record."""
+    own = record_of_training(labelled.images)
+    earlier = run_folder.read_split(parent.file.parent) if parent.adapter.facts.adaptations else None
+    return joined(own, earlier) if earlier else own
+
+
+def _with_step(parent: Opened, step: Adaptation, tensors: Tensors) -> Opened:
+    """The stored facts name the backbone of the run, and the classifier's the copy that is in use."""
+    in_use = with_adaptation(Adapter(parent.classifier.facts, parent.adapter.tensors), step, tensors)
+    classifier = attached(in_use, parent.classifier.features, parent.wanted.plugins)
+    return replace(parent, classifier=classifier, adapter=with_adaptation(parent.adapter, step, tensors), notes=())
+
+
+def _warnings(step: Adaptation, known: tuple[str, ...], labelled_classes: int) -> Iterator[str]:
+    for name in step.new_classes:
+        yield f"{name!r} is a new class; if it is one of the model's, use --rename ({suggestion(name, known)})"
+    if labelled_classes == 1:
+        yield "images of a single class change no answer: add images of another class"
+    elif step.unlabelled:
+        yield f"no image has the class {listed(step.unlabelled)}, so the given model decides on that alone"
+    if step.unlabelled and step.new_classes:
+        yield "a new class may be taken for one without images: add images of every class"

@@ -1,0 +1,73 @@
+"""Compares an adapted model with the given one and with the labels alone, by cross-validation over groups."""
+
+from collections.abc import Iterator
+
+import torch
+
+from quorate.orchestrator.formatting import counted, percent
+from quorate.schemas._paired import Difference, difference, quantile
+from quorate.schemas.adaptation import Adaptation, AdaptationCheck
+from quorate.workers import few_labels
+from quorate.workers.execution._pairing import paired
+from quorate.workers.few_labels import Labels
+from quorate.workers.own_model import image_weights
+
+FEWEST_UNITS, FEWEST_PER_CLASS = 10, 2
+"""Groups or single images that a comparison needs: in all, and of each class that has any."""
+
+TOO_FEW = (
+    f"There are too few images to compare the models. That needs {FEWEST_UNITS} independent ones that are new to the "
+    f"given model, with {FEWEST_PER_CLASS} of each of two or more classes."
+)
+
+
+def checked(labels: Labels, is_seen: torch.Tensor) -> tuple[AdaptationCheck | None, float]:
+    """The comparison, or None for too few images; and the temperature that the left-out images call for.
+
+    is_seen: the images that the given model has learned from. They help to fit, but are not scored.
+    """
+    is_scored = ~is_seen & _has_enough_of_class(labels)
+    scored = labels.take(is_scored)
+    if len(scored.units.unique()) < FEWEST_UNITS or len(scored.y.unique()) < 2:
+        return None, 1.0
+    adapted = few_labels.left_out_answers(labels)[is_scored]
+    alone = few_labels.left_out_answers(labels, trust=0.0)[is_scored]
+    check = AdaptationCheck(
+        images=len(scored.y), given=_gain(scored.logits, adapted, scored), alone=_gain(alone, adapted, scored)
+    )
+    return check, few_labels.temperature(adapted, scored)
+
+
+def _has_enough_of_class(labels: Labels) -> torch.Tensor:
+    """For each image, whether another group has its class. If none has, no fit without the image can learn it."""
+    pairs = torch.stack([labels.y, labels.units], dim=1).unique(dim=0)
+    return pairs[:, 0].bincount(minlength=labels.classes)[labels.y] >= FEWEST_PER_CLASS
+
+
+def _gain(before: torch.Tensor, after: torch.Tensor, scored: Labels) -> Difference:
+    first, second = (logits.argmax(dim=1) == scored.y for logits in (before, after))
+    pair = paired(first, second, scored.units, image_weights(scored.y, balanced=True))
+    return difference([pair], quantile(0.05, intervals=1))
+
+
+def rows(check: AdaptationCheck) -> list[tuple[str, str]]:
+    """Each model with its balanced accuracy."""
+    scores = {"the given model": check.given.before, "your labels alone": check.alone.before}
+    return [(name, percent(value)) for name, value in (scores | {"the adapted model": check.given.after}).items()]
+
+
+def title(check: AdaptationCheck) -> str:
+    """What the rows are."""
+    return f"Balanced accuracy on {counted(check.images, 'image')}, each scored by a model that did not learn from it:"
+
+
+def verdict(step: Adaptation) -> Iterator[str]:
+    """What the comparison shows, in sentences."""
+    if step.check is None:
+        yield TOO_FEW
+        return
+    for name, gain in (("the given model", step.check.given), ("your labels alone", step.check.alone)):
+        if gain.sign:
+            yield f"The adapted model is {'better' if gain.sign > 0 else 'worse'} than {name}."
+        else:
+            yield f"These images cannot tell the adapted model from {name}."

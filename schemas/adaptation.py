@@ -1,0 +1,28 @@
+"""What `quorate adapt` records about a model. An adapter file has it among its facts."""
+
+from pydantic import Field, PositiveInt
+
+from quorate.schemas._paired import Difference
+from quorate.schemas.base import Frozen, Sha256, Shown
+
+
+class AdaptationCheck(Frozen):
+    """The adapted model beside two others, by balanced accuracy on images that none of them has learned from.
+
+    `after` is the adapted model in both comparisons, and each `margin` is that of a 95 % interval.
+    """
+
+    images: PositiveInt = Field(description="number of images that were scored")
+    given: Difference = Field(description="`before` is the model that was adapted")
+    alone: Difference = Field(description="`before` is a model of the new labels alone")
+
+
+class Adaptation(Frozen):
+    """One step of `quorate adapt`."""
+
+    parent: Shown = Field(description="the model that was adapted, as `RUN@VERSION`")
+    parent_sha256: Sha256 = Field(description="of that model's tensors")
+    images: PositiveInt = Field(description="number of labelled images")
+    new_classes: tuple[Shown, ...] = Field((), description="classes that the parent lacked; they come last")
+    unlabelled: tuple[Shown, ...] = Field((), description="classes without new images, which the parent decides on")
+    check: AdaptationCheck | None = Field(None, description="null if there were too few images")

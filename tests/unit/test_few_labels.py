@@ -1,0 +1,116 @@
+"""A few labels correct a model at a site whose features are shifted, and lose nothing that they do not cover."""
+
+import pytest
+import torch
+from torch.nn import functional
+
+from quorate.orchestrator.use.adapting.check import checked
+from quorate.workers import few_labels
+from quorate.workers.few_labels import Labels, answers, fit
+
+CLASSES, DIM = 4, 40
+CENTRES = 3 * torch.eye(CLASSES + 1, DIM)
+NOBODY = torch.zeros(1, dtype=torch.bool)
+
+
+def site(per_class, seed=0, *, shift=0.0, classes=range(CLASSES), frames=1, noise=1.0):
+    """The given model is the best one for an unshifted site. The shift makes every image look like class 0."""
+    generator = torch.Generator().manual_seed(seed)
+    y = torch.tensor(list(classes)).repeat_interleave(per_class)
+    x = CENTRES[y] + noise * torch.randn(len(y), DIM, generator=generator) + shift * CENTRES[0] + 1
+    x, y, units = (t.repeat_interleave(frames, dim=0) for t in (x, y, torch.arange(len(y))))
+    return Labels(x @ CENTRES[:CLASSES].T, x, y, units, max(CLASSES, *(c + 1 for c in classes)), [DIM])
+
+
+def recalls(logits, labels):
+    found = logits.argmax(dim=1)
+    return torch.stack([(found[labels.y == c] == c).float().mean() for c in labels.y.unique()])
+
+
+def mean_recalls(test, **options):
+    """Over ten draws of the labelled images."""
+    trust = options.pop("trust", few_labels.TRUST)
+    fits = (fit(site(seed=seed, **options), trust=trust) for seed in range(1, 11))
+    return torch.stack([recalls(answers(tensors, test), test) for tensors in fits]).mean(dim=0)
+
+
+def test_labels_correct_a_shift_and_the_given_model_adds_to_them():
+    test = site(200, shift=1.5)
+    adapted, alone = (mean_recalls(test, per_class=2, shift=1.5, trust=t).mean() for t in (few_labels.TRUST, 0.0))
+    assert recalls(test.logits, test).mean() < 0.5
+    assert adapted > 0.85 and adapted > alone + 0.1
+
+
+def test_the_size_of_the_given_logits_does_not_matter():
+    labels, test = site(3, shift=1.0), site(20, 1, shift=1.0)
+    larger, larger_test = (Labels(50 * own.logits, own.x, own.y, own.units, CLASSES, [DIM]) for own in (labels, test))
+    expected = answers(fit(labels), test).softmax(dim=1)
+    torch.testing.assert_close(answers(fit(larger), larger_test).softmax(dim=1), expected, atol=1e-3, rtol=0)
+
+
+def test_one_image_leaves_the_probabilities_as_they_are():
+    test = site(50, 1)
+    found = answers(fit(site(1, classes=[2])), test).softmax(dim=1)
+    torch.testing.assert_close(found, test.logits.softmax(dim=1), atol=1e-5, rtol=0)
+
+
+def test_a_class_without_labels_is_found_as_often_as_before():
+    test = site(200)
+    assert mean_recalls(test, per_class=5, classes=[0, 1])[2:].min() >= recalls(test.logits, test)[2:].min() - 0.02
+
+
+def test_a_class_without_labels_does_not_swallow_the_labelled_ones():
+    test = site(200, shift=1.0)
+    found = mean_recalls(test, per_class=5, shift=1.0, classes=[1, 2, 3])
+    assert found[1:].mean() > recalls(test.logits, test)[1:].mean() + 0.1 and found[0] > 0.9
+
+
+def test_a_new_class_is_learned():
+    test = site(200, classes=range(CLASSES + 1))
+    found = mean_recalls(test, per_class=5, classes=range(CLASSES + 1))
+    assert found[-1] > 0.6 and found[:-1].min() > 0.8
+
+
+def test_many_images_and_few_give_the_solution_of_the_same_equations():
+    generator = torch.Generator().manual_seed(0)
+    for count in (5, 60):
+        z, targets = torch.randn(count, 20, generator=generator), torch.randn(count, 3, generator=generator)
+        weights = torch.rand(count, generator=generator) + 0.5
+        found = few_labels._ridge(z, targets, weights)
+        gradient = z.T @ (weights[:, None] * (z @ found - targets)) + few_labels.PENALTY * found
+        assert gradient.abs().max() < 1e-3
+
+
+def test_the_check_is_not_fooled_by_frames_of_one_patient():
+    """The labels are random, so only a model that has seen another frame of the patient could know them."""
+    real = site(10, frames=5)
+    y = (torch.randperm(40, generator=torch.Generator().manual_seed(0)) % CLASSES).repeat_interleave(5)
+    grouped = Labels(real.logits, real.x, y, real.units, CLASSES, [DIM])
+    ungrouped = Labels(real.logits, real.x, y, torch.arange(len(y)), CLASSES, [DIM])
+    assert checked(grouped, NOBODY)[0].alone.before < 0.45
+    assert checked(ungrouped, NOBODY)[0].alone.before > 0.7
+
+
+def test_the_check_scores_the_given_model_only_on_images_that_are_new_to_it():
+    labels = site(10, shift=1.5)
+    is_seen = torch.arange(40) % 2 == 0
+    check, new = checked(labels, is_seen)[0], labels.take(~is_seen)
+    assert check.images == 20 and check.given.before == pytest.approx(float(recalls(new.logits, new).mean()))
+    assert check.given.sign == 1 and check.given.after == check.alone.after
+
+
+@pytest.mark.parametrize(
+    "labels", [site(2), site(20, classes=[1]), site(1, frames=30)], ids=["8", "one class", "4 groups"]
+)
+def test_too_few_images_give_no_comparison(labels):
+    assert checked(labels, NOBODY) == (None, 1.0)
+
+
+def test_left_out_images_calibrate_a_model_that_is_too_sure():
+    labels, test = site(50, noise=4.0), site(500, 1, noise=4.0)
+
+    def gap(temperature):
+        logits = answers(fit(labels, temperature=temperature), test)
+        return abs(functional.softmax(logits, dim=1).amax(dim=1).mean() - recalls(logits, test).mean())
+
+    assert gap(checked(labels, NOBODY)[1]) < 0.07 < gap(1.0)

@@ -1,0 +1,151 @@
+"""Fits a PersonalModel to a few labelled images, for `quorate adapt`. Everything here is on the CPU.
+
+A ridge regression on the frozen features learns the errors of the given model's scores. Scores and features are centred
+on the labelled images, which removes most of what a new camera or stain adds. The settings are fixed, because a few
+images cannot choose them. docs/adapt.md has the measurements.
+"""
+
+import math
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+import torch
+from torch import nn
+from torch.nn import functional
+
+from quorate.workers.inference._temperature import confidence
+from quorate.workers.own_model import image_weights, indicators
+from quorate.workers.personal_model import DOUBTS, PersonalModel, least_doubt, with_new_classes
+from quorate.workers.tensors import Tensors
+
+TRUST = 0.5
+"""The spread of the given model's scores, relative to that of the labels. So the size of its logits does not matter."""
+
+PENALTY = 0.3
+"""Of the ridge regression, for features whose squared length is 1 on average."""
+
+SHARPNESS = 2.5
+"""Times log(2 K), it turns scores for K classes, which aim at 0 and 1, into logits. Left-out images can correct it."""
+
+NEVER = -1e4
+"""The logit of a class without labels in the fitted part."""
+
+FOLDS = 10
+
+
+@dataclass(frozen=True)
+class Labels:
+    """Labelled images as a model sees them.
+
+    logits: (N, K) of the given model. x: (N, D), its input. y: (N,); classes from K on are new.
+    units: (N,), numbers that the images of a group and copies share. classes: how many there are with the new ones.
+    widths: of the parts of x.
+    """
+
+    logits: torch.Tensor
+    x: torch.Tensor
+    y: torch.Tensor
+    units: torch.Tensor
+    classes: int
+    widths: Sequence[int]
+
+    def take(self, mask: torch.Tensor) -> "Labels":
+        """Some of the images."""
+        return Labels(self.logits[mask], self.x[mask], self.y[mask], self.units[mask], self.classes, self.widths)
+
+
+def fit(labels: Labels, *, trust: float = TRUST, temperature: float = 1.0) -> Tensors:
+    """The tensors of a PersonalModel. A class without labels keeps its probability from the given model.
+
+    trust: 0 gives the model of the labels alone, which never names such a class.
+    """
+    is_labelled = labels.y.bincount(minlength=labels.classes) > 0
+    sharpness = SHARPNESS * math.log(2 * int(is_labelled.sum())) / temperature
+    tensors = {name: sharpness * t for name, t in _correction(labels, is_labelled, trust).items()}
+    tensors["bias"] = tensors["bias"].masked_fill(~is_labelled, NEVER)
+    if not trust or is_labelled.all():
+        return tensors
+    kept = (~is_labelled).float()
+    return tensors | {"kept": kept, "doubt": torch.tensor([_doubt(labels, tensors, kept)])}
+
+
+def _doubt(labels: Labels, tensors: Tensors, kept: torch.Tensor) -> float:
+    """What is taken off the scores of the classes without labels, so that they leave the labelled images alone.
+
+    Images of a single class cannot tell a shifted site from a few hard images, so they change nothing.
+    """
+    known = labels.take(labels.y < labels.logits.shape[1])  # an image of a new class says nothing about the others
+    if len(known.y.unique()) < 2:
+        return 0.0
+    joint = with_new_classes(known.logits, labels.classes)
+    doubt = least_doubt(joint, answers(tensors, known), kept, known.y, (0.0, *DOUBTS))
+    return DOUBTS[-1] if doubt is None else doubt
+
+
+def answers(tensors: Tensors, labels: Labels) -> torch.Tensor:
+    """The logits (N, classes) of a fitted model for these images."""
+    return PersonalModel(nn.Identity(), tensors).blend(labels.logits, labels.x)
+
+
+def left_out_answers(labels: Labels, trust: float = TRUST) -> torch.Tensor:
+    """For each image, the logits of a model that has seen neither it nor its group. It needs two or more groups."""
+    folds, found = _folds(labels), torch.empty(len(labels.y), labels.classes)
+    for fold in folds.unique():
+        found[folds == fold] = answers(fit(labels.take(folds != fold), trust=trust), labels.take(folds == fold))
+    return found
+
+
+def temperature(left_out: torch.Tensor, labels: Labels) -> float:
+    """The one that calibrates these logits. One image of each group counts, because the others repeat it."""
+    firsts = list({unit: place for place, unit in reversed(list(enumerate(labels.units.tolist())))}.values())
+    return confidence(left_out[firsts], labels.y[firsts]).temperature()
+
+
+def _folds(labels: Labels) -> torch.Tensor:
+    """The fold of each image. The groups are dealt out class by class, so every fold leaves out few of any class."""
+    class_of = dict(zip(labels.units.tolist(), labels.y.tolist(), strict=True))
+    fold_of = {unit: place % FOLDS for place, unit in enumerate(sorted(class_of, key=class_of.__getitem__))}
+    return torch.tensor([fold_of[unit] for unit in labels.units.tolist()])
+
+
+def _correction(labels: Labels, is_labelled: torch.Tensor, trust: float) -> Tensors:
+    """The factor for the given logits, and the head that is added to them. Each class counts the same."""
+    weights = image_weights(labels.y, balanced=True)
+    shares = weights / len(weights)
+    targets = _centred(indicators(labels.y, labels.classes), shares, is_labelled)
+    logits = with_new_classes(labels.logits, labels.classes)
+    scores = _centred(logits, shares, is_labelled)
+    factor = trust * _spread(targets, shares) / _spread(scores, shares).clamp(min=1e-3)
+
+    x = functional.normalize(labels.x, dim=1)
+    centre = shares @ x
+    scale = _standardising(x - centre, shares, labels.widths)
+    weight = _ridge((x - centre) * scale, targets - factor * scores, weights).T * scale
+    return {"factor": factor.reshape(1), "weight": weight, "bias": -factor * (shares @ logits) - weight @ centre}
+
+
+def _centred(scores: torch.Tensor, shares: torch.Tensor, is_labelled: torch.Tensor) -> torch.Tensor:
+    """Scores (N, K) without their means over the images and over the labelled classes; 0 for the other classes."""
+    scores = scores - shares @ scores
+    return (scores - scores[:, is_labelled].mean(dim=1, keepdim=True)) * is_labelled
+
+
+def _spread(centred: torch.Tensor, shares: torch.Tensor) -> torch.Tensor:
+    return (shares @ centred.square().sum(dim=1)).sqrt()
+
+
+def _standardising(centred: torch.Tensor, shares: torch.Tensor, widths: Sequence[int]) -> torch.Tensor:
+    """A factor for each number of a feature, after which all parts vary equally and the variances add up to 1."""
+    parts = torch.split(shares @ centred.square(), list(widths))
+    variances = torch.cat([part.sum().expand_as(part) for part in parts])
+    return (len(parts) * variances).clamp(min=1e-6).rsqrt()
+
+
+def _ridge(z: torch.Tensor, targets: torch.Tensor, weights: torch.Tensor) -> torch.Tensor:
+    """The coefficients (D, K), through the smaller of the two systems of equations."""
+    z, targets = (weights.sqrt()[:, None] * t for t in (z, targets))
+    is_few = len(z) <= z.shape[1]
+    gram = (z @ z.T if is_few else z.T @ z).double()
+    gram.diagonal().add_(PENALTY)
+    solved: torch.Tensor = torch.linalg.solve(gram, (targets if is_few else z.T @ targets).double()).float()
+    return z.T @ solved if is_few else solved
