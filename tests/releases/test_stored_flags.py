@@ -74,6 +74,12 @@ def test_an_interrupted_run_ends_as_in_its_release_and_encodes_no_image() -> Non
         assert (tensors[name] - tensor).norm() <= 1e-4 * tensor.norm(), name  # processors round differently
 
 
+@pytest.mark.slow
+def test_an_export_is_adapted() -> None:
+    model = quorate.adapt("exported", "images/north", to="own", verbose=False)
+    assert model.adaptation.parent == "finished@5" and model.adaptation.check.given.after > 0.8
+
+
 def test_a_site_shows_and_uses_what_it_kept(expected: Any, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir("site")
     then = expected["site"]

@@ -65,6 +65,12 @@ def test_an_export_predicts_what_its_run_did(whose: str, options: tuple[str, ...
 
 
 @pytest.mark.slow
+def test_an_export_is_adapted() -> None:
+    model = quorate.adapt("exported", "images/north", to="own", verbose=False)
+    assert model.adaptation.parent == "finished@5" and model.adaptation.check.given.after > 0.8
+
+
+@pytest.mark.slow
 def test_a_finished_run_is_exported_again(expected: Any) -> None:
     command("export", "finished", "--to", "again")  # which checks its load.py
     np.testing.assert_allclose(predicted("again", *expected["images"]), expected["probabilities"]["owners"], atol=1e-3)

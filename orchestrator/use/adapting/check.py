@@ -58,7 +58,7 @@ def rows(check: AdaptationCheck) -> list[tuple[str, str]]:
 
 def title(check: AdaptationCheck) -> str:
     """What the rows are."""
-    return f"Balanced accuracy on {counted(check.images, 'image')}, each scored by a model that did not learn from it:"
+    return f"Balanced accuracy on {counted(check.images, 'image')}, each left out of the fit that scores it:"
 
 
 def verdict(step: Adaptation) -> Iterator[str]:
