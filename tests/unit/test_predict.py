@@ -191,6 +191,7 @@ def test_a_pattern_is_a_rule_of_groups_or_else_a_layout(predict, pattern, names,
         ("{group}_*.png", "patient_{p}_0.png patient_{p}_1.png", "only the group 'patient'", "patient_{group}_*"),
         ("{group}/*/*", "p{p}/0.png p{p}/1.png", "only the group 'new'", "{group}/**"),
         ("{group}/*", "p{p}/0.png p{p}/old/0.png", "both name a group", "{group}/**"),
+        ("{group}/*", "p{p}/ct/0.png p{p}/mr/0.png", "are one group by their names", "{group}/**"),
         ("{group}/*/*", "p{p}/0.png p{p}/scan/0.png", "both name a group", "{group}/**"),
     ],
 )

@@ -40,6 +40,15 @@ class Rule:
         folders = {_absolute(image).parents[self._level - 1] for image in images if self(image)}
         return next(((inner, outer) for inner in sorted(folders) for outer in inner.parents if outer in folders), None)
 
+    def joined_folders(self, images: Iterable[Path]) -> tuple[Path, Path] | None:
+        """Two folders in different places that name the same group."""
+        first = dict[str, Path]()
+        for image in filter(self, images if self._level else ()):
+            name, folder = self(image), _absolute(image).parents[self._level - 1]
+            if first.setdefault(name, folder).parent != folder.parent:
+                return first[name], folder
+        return None
+
     def unmatched_namesakes(self, images: Iterable[Path]) -> tuple[Path, Path] | None:
         """Two images in different folders that are one group only because their names count as a whole."""
         first = dict[str, Path]()

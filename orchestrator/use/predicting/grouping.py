@@ -55,6 +55,12 @@ def _doubts_of_rule(rule: Rule, files: GivenImages) -> Iterator[str]:
             f"{inner} lies in {outer}, and both name a group, so a group may hold several patients: "
             "use '{group}/**' for the folders in the given one"
         )
+    elif folders := rule.joined_folders(files.walk()):
+        one, other = map(path_text, folders)
+        yield (
+            f"{one} and {other} are one group by their names: if they are of different patients, "
+            "use '{group}/**' for the folders in the given one"
+        )
     if images := rule.unmatched_namesakes(files.walk()):
         one, other = map(path_text, images)
         yield (
