@@ -4,6 +4,7 @@ from pydantic import Field, PositiveInt
 
 from quorate.schemas._paired import Difference
 from quorate.schemas.base import Frozen, Sha256, Shown
+from quorate.schemas.splits import Keys
 
 
 class AdaptationCheck(Frozen):
@@ -23,6 +24,8 @@ class Adaptation(Frozen):
     parent: Shown = Field(description="the model that was adapted, as `RUN@VERSION`")
     parent_sha256: Sha256 = Field(description="of that model's tensors")
     images: PositiveInt = Field(description="number of labelled images")
+    contents: Keys = Field(repr=False, description="short hashes of these images, as in the record of a split")
+    file_sha256: Sha256 = Field(description="of the file that the parent was taken from, which may hold more models")
     new_classes: tuple[Shown, ...] = Field((), description="classes that the parent lacked; they come last")
     unlabelled: tuple[Shown, ...] = Field((), description="classes without new images, which the parent decides on")
     check: AdaptationCheck | None = Field(None, description="null if there were too few images")

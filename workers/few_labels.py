@@ -15,7 +15,7 @@ from torch.nn import functional
 
 from quorate.workers.inference._temperature import confidence
 from quorate.workers.own_model import image_weights, indicators
-from quorate.workers.personal_model import DOUBTS, PersonalModel, least_doubt, with_new_classes
+from quorate.workers.personal_model import PersonalModel, with_new_classes
 from quorate.workers.tensors import Tensors
 
 TRUST = 0.5
@@ -65,21 +65,7 @@ def fit(labels: Labels, *, trust: float = TRUST, temperature: float = 1.0) -> Te
     tensors["bias"] = tensors["bias"].masked_fill(~is_labelled, NEVER)
     if not trust or is_labelled.all():
         return tensors
-    kept = (~is_labelled).float()
-    return tensors | {"kept": kept, "doubt": torch.tensor([_doubt(labels, tensors, kept)])}
-
-
-def _doubt(labels: Labels, tensors: Tensors, kept: torch.Tensor) -> float:
-    """What is taken off the scores of the classes without labels, so that they leave the labelled images alone.
-
-    Images of a single class cannot tell a shifted site from a few hard images, so they change nothing.
-    """
-    known = labels.take(labels.y < labels.logits.shape[1])  # an image of a new class says nothing about the others
-    if len(known.y.unique()) < 2:
-        return 0.0
-    joint = with_new_classes(known.logits, labels.classes)
-    doubt = least_doubt(joint, answers(tensors, known), kept, known.y, (0.0, *DOUBTS))
-    return DOUBTS[-1] if doubt is None else doubt
+    return tensors | {"kept": (~is_labelled).float(), "doubt": torch.zeros(1)}
 
 
 def answers(tensors: Tensors, labels: Labels) -> torch.Tensor:

@@ -6,8 +6,6 @@ An owner's images favour any blend that never names the classes that the owner l
 probability that the joint model gives them, and the blend only divides the rest.
 """
 
-from collections.abc import Sequence
-
 import torch
 from torch import nn
 from torch.nn import functional
@@ -24,7 +22,7 @@ JOINT, OWN, MIX = (0.0, 0.25, 0.5, 1.0, 1.5), (0.0, 0.25, 0.5, 1.0), (0.0, 0.5, 
 _FEW, _SMALL_SHARE = 10, 1 / 8
 """A class is scarce with fewer images than both _FEW and the owner's average class, or than this share of that."""
 
-DOUBTS = (0.5, 1.0, 2.0, 4.0, 8.0, 16.0)
+_DOUBTS = (0.5, 1.0, 2.0, 4.0, 8.0, 16.0)
 """What may be taken off the joint model's score of a class that the owner lacks. More is better in the owner's own
 mix of classes and finds fewer images of that class."""
 
@@ -101,18 +99,6 @@ def with_new_classes(logits: torch.Tensor, classes: int) -> torch.Tensor:
     return torch.cat([logits, logits.mean(dim=1, keepdim=True).expand(-1, classes - logits.shape[1])], dim=1)
 
 
-def least_doubt(
-    joint: torch.Tensor, blended: torch.Tensor, kept: torch.Tensor, y: torch.Tensor, doubts: Sequence[float]
-) -> float | None:
-    """The first of these doubts with which the kept classes spoil few of the images; None if there is none."""
-    keep = _keep_classes if y.dim() == 1 else _keep_labels
-    allowed = _mistakes(blended, y) + 1 + _MOST_SPOILED * len(y)
-    for doubt in doubts:
-        if _mistakes(keep(joint, blended, kept, torch.tensor(doubt)), y) <= allowed:
-            return doubt
-    return None
-
-
 def folder_name(client: str, version: int) -> str:
     """Where a site keeps a personal model: apart from the client's private state, whose older files are deleted."""
     return f"personal-v{version}-{digest(client.encode())[:16]}"  # as short as a name must be
@@ -146,8 +132,12 @@ def _keeping(
     kept = _scarcity(indicators(torch.cat([train, val]), joint.shape[1]).sum(dim=0))
     if not kept.any():
         return {}
-    doubt = least_doubt(joint, blended, kept, val, (0.0, *DOUBTS) if balanced else DOUBTS)
-    return {} if doubt is None else {"kept": kept, "doubt": torch.tensor([doubt])}
+    keep = _keep_classes if val.dim() == 1 else _keep_labels
+    allowed = _mistakes(blended, val) + 1 + _MOST_SPOILED * len(val)
+    for doubt in torch.tensor((0.0, *_DOUBTS) if balanced else _DOUBTS):
+        if _mistakes(keep(joint, blended, kept, doubt), val) <= allowed:
+            return {"kept": kept, "doubt": doubt.reshape(1).clone()}
+    return {}
 
 
 def _scarcity(counts: torch.Tensor) -> torch.Tensor:

@@ -13,6 +13,7 @@ from quorate.orchestrator.cli._reading_options import READING, take_choices
 from quorate.orchestrator.cli.options import FILE
 from quorate.orchestrator.cli.result_options import MODEL, MODEL_NAME
 from quorate.orchestrator.storage.model_lookup import Wanted
+from quorate.orchestrator.storage.run_folder import FOLDER
 
 
 @click.command()
@@ -41,6 +42,7 @@ def adapt(model: str, images: Path, to: Path, **options: Any) -> None:
         adapted = adapting.adapt_and_export(parent, images, choices, to)
     for note in adapted.notes:
         formatting.print_error(note)
-    folder = shlex.quote(formatting.path_text(to))
+    is_also_run = not to.is_absolute() and (FOLDER / to).exists()
+    folder = shlex.quote(f"{'./' if is_also_run else ''}{formatting.path_text(to)}")
     lines = [*adapting.summary(adapted), f"wrote {folder}", f"next: quorate evaluate {folder} OTHER_LABELLED_IMAGES"]
     formatting.print_lines(formatting.stdout(), "\n".join(lines), wrap=True)

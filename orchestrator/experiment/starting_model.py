@@ -88,7 +88,7 @@ def split_of(adapter: Adapter, file: Path) -> SplitRecord | None:
     if (file.parent / run_folder.REPORT).is_file() or snapshots.split_version(file.parent.name)[1] is not None:
         return run_folder.read_split(file.parent)
     folder, steps = run_folder.FOLDER / adapter.facts.run, adapter.facts.adaptations
-    sha256 = steps[0].parent_sha256 if steps else adapter.facts.sha256
+    sha256 = steps[0].file_sha256 if steps else adapter.facts.sha256
     for name in (run_folder.ADAPTER, run_folder.BEST):
         with suppress(ConfigError):
             if read(folder / name).facts.sha256 == sha256:

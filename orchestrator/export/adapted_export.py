@@ -5,14 +5,12 @@ from pathlib import Path
 
 from quorate.orchestrator.export import bundle, model_card
 from quorate.orchestrator.export._markdown import code, table, text
-from quorate.orchestrator.formatting import counted
 from quorate.orchestrator.storage import _lineage, run_folder
 from quorate.orchestrator.use.adapting import check
 from quorate.orchestrator.use.adapting.adaptation import Adapted
 from quorate.orchestrator.use.open_model import site_weights
 from quorate.schemas.adaptation import Adaptation
 from quorate.schemas.adapter import AdapterFacts
-from quorate.schemas.base import canonical
 
 FILES = (
     ("`load.py`", "loads CLIP, attaches the adapter, prints the most likely classes"),
@@ -21,7 +19,7 @@ FILES = (
         "`config.json`",
         "classes in the order of the probabilities, backbone, preprocessing, the runs that it descends from",
     ),
-    ("`split.json`", "short hashes of the labelled images, by which `quorate evaluate` knows them"),
+    ("`adapter.pt2`", "raw image features to probabilities as a `torch.export` program"),
 )
 LIMITS = (
     "It is for images like those that it was adapted to. Measure it on others: `quorate evaluate MODEL IMAGES`.",
@@ -31,8 +29,9 @@ LIMITS = (
 )
 PRIVACY = (
     "**The labelled images have no protection in this model.** The new weights are sums of their features, and show "
-    "whether a given image was among them, and its label. So does `split.json`. Any differential privacy of the parent "
-    "covers only the images of its own run. Pass this folder on only to those who may know that."
+    "whether a given image was among them, and its label. The metadata also hold a short hash of each image, by which "
+    "`quorate evaluate` knows it. Any differential privacy of the run covers only the images of that run. Pass this "
+    "folder on only to those who may know that."
 )
 
 
@@ -41,7 +40,6 @@ def write(adapted: Adapted, to: Path) -> None:
     parent = adapted.parent
     lineage = _lineage.recorded(str(parent.file.absolute()), run_folder.checked_adapter(parent.file).facts)
     with site_weights(parent.wanted), bundle.new_export(adapted.model, to, lineage) as folder:
-        (folder / run_folder.SPLIT).write_bytes(canonical(adapted.record))
         card = "\n\n".join(_card(adapted.model.adapter.facts)) + "\n"
         (folder / "README.md").write_text(card, encoding="utf-8")
 
@@ -51,10 +49,13 @@ def _card(facts: AdapterFacts) -> Iterator[str]:
     yield "---\nlibrary_name: open_clip\npipeline_tag: image-classification\ntags: [clip, federated-learning]\n---"
     yield f"# {facts.run}, adapted"
     yield (
-        f"`quorate adapt` has fitted this model to {counted(step.images, 'labelled image')}. Its parent is "
-        f"{code(step.parent)}, with the SHA-256 `{step.parent_sha256}`. The parent's model card says who trained "
-        "it, and on what. Its figures do not describe this model."
+        f"`quorate adapt` has made this model from one of the run `{facts.run}`. The model card of that run says who "
+        "trained it, and on what. Its figures do not describe this model."
     )
+    if facts.client:
+        yield f"It holds the personal model of the owner `{facts.client}`, which no privacy of the run covers."
+    steps = [(code(s.parent), f"`{s.parent_sha256}`", f"{s.images:,}") for s in facts.adaptations]
+    yield table(("parent", "SHA-256 of its tensors", "labelled images"), steps)
     yield from ("## Use", model_card.commands(), table(("file", "content"), FILES), model_card.TRUST_THE_PROGRAM)
     yield from ("## Classes", *_classes(facts, step))
     yield from ("## Accuracy", *_accuracy(step))

@@ -10,11 +10,17 @@ from quorate.schemas.errors import ConfigError
 from quorate.workers.inference import onnx_model
 
 CARD, ONNX = "README.md", "model.onnx"
+PARTS = (
+    *(CARD, "load.py", "config.json", run_folder.ADAPTER, "adapter.pt2", "flags.pt2", "encoder.py"),
+    *("decoding", "backbone", "visitors", "clients"),
+)
+"""What an export may hold. Other files in its folder are the user's, and must not be passed on with it."""
+ONNX_PARTS = (ONNX, f"{ONNX}.data")
 ONNX_ROW = f"| `{ONNX}` |"
 
 
 def copy_export(opened: Opened, to: Path, *, onnx: bool, single_output: bool) -> str:
-    """Copy the folder of the model. Returns no note. Raises ConfigError if its card would not describe the copy."""
+    """Copy the files of the export. Returns no note. Raises ConfigError if its card would not describe the copy."""
     source, facts = opened.file.parent, opened.adapter.facts
     is_export = opened.file.name == run_folder.ADAPTER and all((source / name).is_file() for name in (CARD, "load.py"))
     if not is_export or facts != run_folder.checked_adapter(opened.file).facts:
@@ -23,8 +29,9 @@ def copy_export(opened: Opened, to: Path, *, onnx: bool, single_output: bool) ->
     if to.resolve().is_relative_to(source.resolve()):
         raise ConfigError(f"{to} is inside the export", hint="name a folder beside it")
     with run_folder.atomic_folder(to) as part:
-        left_out = shutil.ignore_patterns("__pycache__", *([f"{ONNX}*"] if onnx else []))
-        shutil.copytree(source, part, ignore=left_out, dirs_exist_ok=True)
+        for path in filter(Path.exists, (source / name for name in (*PARTS, *(() if onnx else ONNX_PARTS)))):
+            copy = shutil.copytree if path.is_dir() else shutil.copyfile
+            copy(path, part / path.name)
         if onnx:
             difference = onnx_model.write(opened.classifier, part / ONNX, single_output=single_output)
             flags = () if single_output else opened.classifier._flags.names

@@ -156,7 +156,8 @@ def _identity(model: Path | Snapshot, wanted: Wanted) -> object:
     with suppress(ConfigError):
         adapter = of_group(adapter, wanted.group or adapter.facts.groups.get(wanted.client or ""))
     facts = adapter.facts
-    if wanted.client and facts.client in (None, wanted.client):  # a run keeps the client's own tensors elsewhere
+    if wanted.client and facts.client in (None, wanted.client) and not facts.adaptations:
+        # A run keeps the client's own tensors elsewhere.
         return facts.run, facts.version, fingerprint(shared_part(adapter))
     return facts.sha256, facts.backbone_fingerprint, facts.classes, facts.thresholds, facts.doubt
 

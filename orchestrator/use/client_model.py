@@ -64,6 +64,8 @@ def adapter_for(file: Path, wanted: Wanted) -> Adapter:
         if adapter.facts.client != client:
             raise ConfigError(f"this is the personal model of {adapter.facts.client}, not of {client}")
         return adapter
+    if adapter.facts.adaptations:
+        raise ConfigError("an adapted model is the same for everybody", hint="do not name a client")
     return _from_run(adapter, file.parent, client, plugins, site)
 
 

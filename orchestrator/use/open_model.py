@@ -16,7 +16,7 @@ from quorate.orchestrator.use.result_lookup import find_result
 from quorate.schemas._reliability import ReportedDoubt
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.evaluations import Evaluations
-from quorate.workers.inference.adapter_file import Adapter, with_weights
+from quorate.workers.inference.adapter_file import Adapter, is_own, with_weights
 from quorate.workers.inference.classifier import Classifier, classifier
 from quorate.workers.models._unavailable import WeightsUnavailable
 
@@ -26,14 +26,21 @@ class Opened:
     """A model that is ready for use.
 
     adapter: as it is stored. file: the one that was found; in a run's folder, the report, the journal and the split are
-    beside it. wanted: the options that it was opened with. notes: what its user should know, a line each.
+    beside it. wanted: the options that it was opened with. notes_on_choice: which model this is, if that may
+    surprise. notes_on_use: what to know about its answers. Each note is a line.
     """
 
     classifier: Classifier
     adapter: Adapter
     file: Path
     wanted: Wanted
-    notes: tuple[str, ...]
+    notes_on_choice: tuple[str, ...]
+    notes_on_use: tuple[str, ...]
+
+    @property
+    def notes(self) -> tuple[str, ...]:
+        """All that its user should know."""
+        return (*self.notes_on_choice, *self.notes_on_use)
 
     @property
     def name(self) -> str:
@@ -52,7 +59,7 @@ def open_model(wanted: Wanted) -> Iterator[Opened]:
     with TemporaryDirectory(prefix="quorate-") as parent:
         found = find_result(wanted, Path(parent))
         opened = open_file(found.file, wanted)
-        yield replace(opened, notes=(found.note, *opened.notes)) if found.note else opened
+        yield replace(opened, notes_on_choice=(found.note, *opened.notes_on_choice)) if found.note else opened
 
 
 def open_file(file: Path, wanted: Wanted) -> Opened:
@@ -60,7 +67,7 @@ def open_file(file: Path, wanted: Wanted) -> Opened:
     adapter = _with_error_rate(adapter_for(file, wanted), wanted.error_rate, file.parent)
     with site_weights(wanted):
         model = _classifier(adapter, file.parent, wanted)
-    return Opened(model, adapter, file, wanted, tuple(_notes(model, wanted.plugins)))
+    return Opened(model, adapter, file, wanted, tuple(_notes_on_choice(model, wanted.plugins)), tuple(_notes(model)))
 
 
 def site_weights(wanted: Wanted) -> AbstractContextManager[None]:
@@ -99,12 +106,16 @@ def _with_error_rate(adapter: Adapter, error_rate: float | None, folder: Path) -
     return Adapter(facts.model_copy(update={"doubt": doubt}), adapter.tensors)
 
 
-def _notes(model: Classifier, plugins: Collection[str] | None) -> Iterator[str]:
+def _notes_on_choice(model: Classifier, plugins: Collection[str] | None) -> Iterator[str]:
+    facts = model.facts
+    if not is_own(facts) and has_personal_models(facts.method.name, plugins):
+        yield f"this is the shared model, but {facts.method.name} trains personal ones: --client takes one"
+
+
+def _notes(model: Classifier) -> Iterator[str]:
     facts = model.facts
     if facts.adaptations:
         return
-    if facts.client is None and has_personal_models(facts.method.name, plugins):
-        yield f"this is the shared model, but {facts.method.name} trains personal ones: --client takes one"
     if facts.client is None and facts.inner_blocks:
         yield "this model is for the owners that trained it; at another site, use quorate adapt or --group visitors"
     if "unfamiliar" not in model._flags.names:

@@ -77,7 +77,9 @@ def test_an_interrupted_run_ends_as_in_its_release_and_encodes_no_image() -> Non
 @pytest.mark.slow
 def test_an_export_is_adapted() -> None:
     model = quorate.adapt("exported", "images/north", to="own", verbose=False)
-    assert model.adaptation.parent == "finished@5" and model.adaptation.check.given.after > 0.8
+    assert model.adaptation.parent == "finished@5" and model.classes == quorate.load("exported").classes
+    scores = quorate.evaluate(model, "images/north", against="exported")
+    assert scores.sha256 != scores.other.sha256 and scores.scores.accuracy.value > 0.9
 
 
 def test_a_site_shows_and_uses_what_it_kept(expected: Any, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -67,7 +67,9 @@ def test_an_export_predicts_what_its_run_did(whose: str, options: tuple[str, ...
 @pytest.mark.slow
 def test_an_export_is_adapted() -> None:
     model = quorate.adapt("exported", "images/north", to="own", verbose=False)
-    assert model.adaptation.parent == "finished@5" and model.adaptation.check.given.after > 0.8
+    assert model.adaptation.parent == "finished@5" and model.classes == quorate.load("exported").classes
+    scores = quorate.evaluate(model, "images/north", against="exported")
+    assert scores.sha256 != scores.other.sha256 and scores.scores.accuracy.value > 0.9
 
 
 @pytest.mark.slow

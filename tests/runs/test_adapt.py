@@ -95,7 +95,7 @@ def test_the_result_has_no_flag_and_no_promise_of_its_parent_and_its_card_names_
     card = Path("own/README.md").read_text(encoding="utf-8")
     assert "`joint@4`" in card and joint.details.adapter_sha256 in card and "images have no protection" in card
     assert json.loads(Path("own/config.json").read_bytes())["lineage"][0]["run"] == "joint"
-    for option in (["--group", "visitors"], ["--error-rate", "0.3"]):
+    for option in (["--group", "visitors"], ["--error-rate", "0.3"], ["--client", "north-0"]):
         assert isinstance(command("predict", "own", "later", *option).exception, ConfigError)
     with pytest.raises(ConfigError, match="start from its parent, joint@4"):
         trained("next", start_from="own")
@@ -104,6 +104,7 @@ def test_the_result_has_no_flag_and_no_promise_of_its_parent_and_its_card_names_
 @pytest.mark.slow
 def test_evaluate_knows_the_images_of_the_run_and_of_the_adaptation(said):
     assert len(quorate.evaluate("own", "few").seen.images) == 15
+    assert len(quorate.evaluate(shutil.copy("own/adapter.safetensors", "lone.safetensors"), "few").seen.images) == 15
     assert not quorate.evaluate("own", "later").seen.images
     assert quorate.evaluate("own", "images").seen.images == quorate.evaluate("joint", "images").seen.images != ()
 
@@ -117,7 +118,8 @@ def test_an_adapted_model_takes_a_new_class_and_works_without_quorate_and_withou
         files = sorted(Path(draw("all", 10, COLOURS, STAIN)).rglob("*.png"))
         expected = model.predict_proba(files)
         assert len(quorate.evaluate("again", "few").seen.images) == 15
-        model.export("with-onnx", onnx=True)
+        Path("again/patients.csv").write_text("names")
+        assert not (model.export("with-onnx", onnx=True) / "patients.csv").exists()
     finally:
         Path("gone").rename("vit")
     assert model.classes == (*KNOWN, "violet") and model.adaptation.parent == "joint@4 (adapted)"
@@ -147,7 +149,19 @@ def test_one_image_changes_no_answer_and_is_too_few_to_compare(joint, capsys):
 @pytest.mark.parametrize("choice", [{"group": "visitors"}, {"client": "north-0"}], ids=["visitors", "personal"])
 def test_any_model_of_a_run_can_be_the_parent(joint, choice, tmp_path):
     parent = quorate.load("joint", **choice)
-    assert accuracy(quorate.adapt(parent, "few", to=tmp_path / "own", verbose=False)) > accuracy(parent) + 0.2
+    model = quorate.adapt(parent, "few", to=tmp_path / "own", verbose=False)
+    assert accuracy(model) > accuracy(parent) + 0.2
+    assert quorate.evaluate(model, "images").seen.images == quorate.evaluate(joint, "images").seen.images
+    assert ("of the owner `north-0`" in (tmp_path / "own/README.md").read_text("utf-8")) == ("client" in choice)
+
+
+@pytest.mark.slow
+def test_a_class_without_images_is_not_lost_and_the_command_says_what_it_still_takes(joint, capsys):
+    model = quorate.adapt(joint, draw("two", 6, classes=["amber", "green"], stain=STAIN), to="without-blue")
+    blue = sorted(Path("later/blue").iterdir())
+    assert model.predict(blue) == joint.predict(blue) == ["blue"] * 10
+    taken = model.predict(sorted(Path("two").rglob("*.png"))).count("blue")
+    assert taken and f"still takes {taken} of your 12 images for blue" in capsys.readouterr().err
 
 
 @pytest.mark.slow
@@ -178,6 +192,10 @@ def test_wrong_too_many_and_truncated_images(joint, tmp_path, monkeypatch, capsy
     damaged.write_bytes(damaged.read_bytes()[:200])
     assert quorate.adapt(joint, tmp_path / "few", to=tmp_path / "own").adaptation.images == 14
     assert damaged.name in capsys.readouterr().err
+    twice = Path(shutil.copytree("few", tmp_path / "twice"))
+    shutil.copy(next(twice.glob("amber/*")), twice / "blue" / "copy.png")
+    with pytest.raises(DataError, match="the same file with two classes"):
+        quorate.adapt(joint, twice, to=tmp_path / "other")
     monkeypatch.setattr(adaptation, "MOST_IMAGES", 14)
     with pytest.raises(DataError, match="at most 14 images"):
         quorate.adapt(joint, "few", to=tmp_path / "other")

@@ -59,10 +59,10 @@ def test_a_class_without_labels_is_found_as_often_as_before():
     assert mean_recalls(test, per_class=5, classes=[0, 1])[2:].min() >= recalls(test.logits, test)[2:].min() - 0.02
 
 
-def test_a_class_without_labels_does_not_swallow_the_labelled_ones():
-    test = site(200, shift=1.0)
-    found = mean_recalls(test, per_class=5, shift=1.0, classes=[1, 2, 3])
-    assert found[1:].mean() > recalls(test.logits, test)[1:].mean() + 0.1 and found[0] > 0.9
+def test_a_class_without_labels_is_kept_also_where_the_given_model_sees_it_everywhere():
+    test, tensors = site(200, shift=2.0), fit(site(5, 1, shift=2.0, classes=[1, 2, 3]))
+    kept = answers(tensors, test).softmax(dim=1)[:, 0]
+    torch.testing.assert_close(kept, test.logits.softmax(dim=1)[:, 0], atol=1e-5, rtol=0)
 
 
 def test_a_new_class_is_learned():

@@ -33,17 +33,6 @@ def learned_from(images: Images, record: SplitRecord) -> tuple[Mask, Mask]:
     return same, related & ~same
 
 
-def record_of_training(images: Images) -> SplitRecord:
-    """The record of a model that has learned from all these images: their contents and groups, not their names."""
-    contents, _, groups, _ = zip(*(_keys(images, i) for i in range(len(images))), strict=True)
-    return SplitRecord(keys={"train": "".join(sorted({*contents, *groups}))}, is_complete=False)
-
-
-def joined(first: SplitRecord, second: SplitRecord) -> SplitRecord:
-    """One record of the images that either has. It is complete if the first is."""
-    return _Uses(first, second).updated([], is_complete=first.is_complete, keeps_groups=first.keeps_groups)
-
-
 @dataclass(frozen=True)
 class ScoringSplitter(Splitter):
     """For `evaluate.all_images`. Such a run learns nothing, so its record is that of the run that it starts from."""

@@ -17,10 +17,9 @@ from quorate.orchestrator.use.open_model import Opened
 from quorate.orchestrator.use.scoring.seen import record_of
 from quorate.schemas.adaptation import Adaptation
 from quorate.schemas.errors import ConfigError, DataError
-from quorate.schemas.splits import SplitRecord
 from quorate.schemas.validation_errors import suggestion
 from quorate.workers import few_labels
-from quorate.workers.data._scoring_split import joined, learned_from, record_of_training
+from quorate.workers.data._scoring_split import learned_from
 from quorate.workers.few_labels import Labels
 from quorate.workers.inference.adapter_file import Adapter, with_adaptation
 from quorate.workers.inference.classifier import Classifier, attached
@@ -33,11 +32,10 @@ MOST_IMAGES = 10_000
 
 @dataclass(frozen=True)
 class Adapted:
-    """model: the new one. parent: the given one. record: knows the labelled images. notes: lines for the user."""
+    """model: the new one. parent: the given one. notes: lines for the user."""
 
     model: Opened
     parent: Opened
-    record: SplitRecord
     notes: tuple[str, ...]
 
     @property
@@ -49,6 +47,8 @@ class Adapted:
 def adapt(parent: Opened, source: Path, choices: Choices) -> Adapted:
     """The model for the images of a folder, a table, an experiment or a site. Raises ConfigError, DataError."""
     _check_model(parent.classifier)
+    if parent.wanted.error_rate is not None:
+        raise ConfigError("an adapted model promises no error rate", hint="do not name one")
     known = parent.adapter.facts.classes
     labelled = read_labelled(source, choices, settings.read().cache, known)
     _check_images(labelled, known)
@@ -58,17 +58,21 @@ def adapt(parent: Opened, source: Path, choices: Choices) -> Adapted:
         labels = _as_labels(parent.classifier, features, y, labelled, len(classes))
         check, temperature = checked(labels, _is_seen(parent, labelled))
         tensors = few_labels.fit(labels, temperature=temperature)
+        found = few_labels.answers(tensors, labels).argmax(dim=1)
     step = Adaptation(
         parent=parent.name,
         parent_sha256=parent.adapter.facts.sha256,
+        file_sha256=run_folder.checked_adapter(parent.file).facts.sha256,
         images=len(y),
+        contents="".join(sorted(set(labelled.images.contents))),
         new_classes=classes[len(known) :],
         unlabelled=tuple(name for place, name in enumerate(classes) if place not in y),
         check=check,
     )
     left_out = (f"left out: {reason}" for reason in labelled.unreadable)
-    notes = (*labelled.notes, *left_out, *_warnings(step, known, len(set(y))))
-    return Adapted(_with_step(parent, step, tensors), parent, _record(parent, labelled), notes)
+    warnings = _warnings(step, classes, [classes[place] for place in found.tolist()])
+    notes = (*parent.notes_on_choice, *labelled.notes, *left_out, *warnings)
+    return Adapted(_with_step(parent, step, tensors), parent, notes)
 
 
 def _check_model(model: Classifier) -> None:
@@ -90,6 +94,11 @@ def _check_images(labelled: Labelled, known: tuple[str, ...]) -> None:
         hint = "take a part of them, or train a run with start_from"
         raise DataError(f"adapting takes at most {MOST_IMAGES:,} images, and there are {len(images):,}", hint=hint)
     _classes(labelled, known)
+    first: dict[str, int] = {}
+    for place, content in enumerate(images.contents):
+        if images.labels[first.setdefault(content, place)] != images.labels[place]:
+            both = f"{images.paths[first[content]]} and {images.paths[place]}"
+            raise DataError(f"{both} are the same file with two classes", hint="delete the wrong one")
 
 
 def _classes(labelled: Labelled, known: tuple[str, ...]) -> tuple[tuple[str, ...], list[int]]:
@@ -119,26 +128,24 @@ def _is_seen(parent: Opened, labelled: Labelled) -> torch.Tensor:
     return torch.from_numpy(same | related)
 
 
-def _record(parent: Opened, labelled: Labelled) -> SplitRecord:
-    """The labelled images, with those of earlier steps. The images of the run stay in its own record."""
-    own = record_of_training(labelled.images)
-    earlier = run_folder.read_split(parent.file.parent) if parent.adapter.facts.adaptations else None
-    return joined(own, earlier) if earlier else own
-
-
 def _with_step(parent: Opened, step: Adaptation, tensors: Tensors) -> Opened:
     """The stored facts name the backbone of the run, and the classifier's the copy that is in use."""
     in_use = with_adaptation(Adapter(parent.classifier.facts, parent.adapter.tensors), step, tensors)
     classifier = attached(in_use, parent.classifier.features, parent.wanted.plugins)
-    return replace(parent, classifier=classifier, adapter=with_adaptation(parent.adapter, step, tensors), notes=())
+    return replace(parent, classifier=classifier, adapter=with_adaptation(parent.adapter, step, tensors))
 
 
-def _warnings(step: Adaptation, known: tuple[str, ...], labelled_classes: int) -> Iterator[str]:
+def _warnings(step: Adaptation, classes: tuple[str, ...], answers: list[str]) -> Iterator[str]:
+    """answers: of the adapted model, for the labelled images."""
+    known = [name for name in classes if name not in step.new_classes]
     for name in step.new_classes:
         yield f"{name!r} is a new class; if it is one of the model's, use --rename ({suggestion(name, known)})"
-    if labelled_classes == 1:
+    if len(classes) - len(step.unlabelled) == 1:
         yield "images of a single class change no answer: add images of another class"
     elif step.unlabelled:
         yield f"no image has the class {listed(step.unlabelled)}, so the given model decides on that alone"
-    if step.unlabelled and step.new_classes:
-        yield "a new class may be taken for one without images: add images of every class"
+    if taken := [name for name in answers if name in step.unlabelled]:
+        yield (
+            f"the adapted model still takes {len(taken):,} of your {len(answers):,} images for "
+            f"{listed(sorted(set(taken)))}: to mend that, add images of it"
+        )

@@ -71,3 +71,5 @@ def verdict(step: Adaptation) -> Iterator[str]:
             yield f"The adapted model is {'better' if gain.sign > 0 else 'worse'} than {name}."
         else:
             yield f"These images cannot tell the adapted model from {name}."
+    if step.unlabelled:
+        yield "The classes without images are not part of this comparison."

@@ -4,19 +4,19 @@ from pathlib import Path
 
 from quorate.orchestrator.discovery.labelled import Labelled
 from quorate.orchestrator.experiment.starting_model import split_of
-from quorate.orchestrator.storage import run_folder
 from quorate.orchestrator.use.open_model import Opened
 from quorate.schemas.splits import SplitRecord
-from quorate.workers.data._scoring_split import joined
 from quorate.workers.data.run_split import SiteRecords
 from quorate.workers.governance.site_file import site_here
 
 
 def record_of(opened: Opened, labelled: Labelled, site_file: Path | None) -> SplitRecord | None:
-    """The record of the model's run, with that of the images that it was adapted to. Raises ConfigError."""
-    of_run = _of_run(opened, labelled, site_file)
-    own = run_folder.read_split(opened.file.parent) if opened.adapter.facts.adaptations else None
-    return joined(of_run, own) if of_run and own else of_run or own
+    """The record of the model's run, with the images that it was adapted to. Raises ConfigError."""
+    record = _of_run(opened, labelled, site_file)
+    if not (adapted_to := "".join(step.contents for step in opened.adapter.facts.adaptations)):
+        return record
+    record = record or SplitRecord(keys={}, is_complete=False)
+    return record.model_copy(update={"keys": record.keys | {"train": record.keys.get("train", "") + adapted_to}})
 
 
 def _of_run(opened: Opened, labelled: Labelled, site_file: Path | None) -> SplitRecord | None:
