@@ -90,10 +90,12 @@ class Field:
         self.processes.append(Process(child))
         return self.processes[-1]
 
-    def worker(self, env: Mapping[str, str] | None = None, *, ready: bool = True) -> Process:
+    def worker(
+        self, env: Mapping[str, str] | None = None, *, ready: bool = True, module: str = "quorate.workers.celery_worker"
+    ) -> Process:
         """One of the pool; ready: it serves its queue when this returns."""
         given = {k: v for k, v in self.env.items() if "S3" not in k and "BLOBS" not in k}
-        command = [sys.executable, "-m", "quorate.workers.celery_worker", "--pool", "--concurrency", "1"]
+        command = [sys.executable, "-m", module, "--pool", "--concurrency", "1"]
         made = self.begin("worker", command, given | dict(env or {}))
         if ready:
             self.serves(made)

@@ -3,6 +3,7 @@
 import contextlib
 import os
 import signal
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -120,17 +121,19 @@ def test_killed_with_a_task_that_no_child_had_begun_it_is_sent_again(stage: Fiel
     stage.equals("unbegun", undisturbed)
 
 
-def test_while_its_child_loads_a_worker_leaves_the_tasks_to_others(stage: Field, undisturbed: Outcome) -> None:
-    loading, _ = stage.staff(2)
+def test_while_its_child_loads_a_worker_leaves_the_tasks_to_others(
+    stage: Field, undisturbed: Outcome, tmp_path: Path
+) -> None:
+    stage.staff(1)
+    loading = stage.worker({"HOLD_CHILDREN": str(hold := tmp_path / "hold")}, module="tests.stack.held_children")
+    hold.touch()  # a child loads in a tenth of a second, which is too fast to stop it from here
     before, orders = set(sessions()[loading.child.process.pid]), stage.orders("loading")
     with orders.tell("wait", "flat-0", 0) as first, orders.tell("wait", "flat-1", 0) as second:
         orchestrator = stage.run("loading")
         pids = [orders.trains("flat-0", 0), orders.trains("flat-1", 0)]
         (lost,) = [pid for pid in pids if pid in before]
-        os.kill(lost, signal.SIGKILL)  # the parent starts another child, which loads for seconds
+        os.kill(lost, signal.SIGKILL)  # the parent starts another child
         eventually(lambda: bool(new(loading, before)), "there is another child")
-        for pid in new(loading, before):
-            os.kill(pid, signal.SIGSTOP)
         first.unlink()
         second.unlink()
         orchestrator.leaves()
