@@ -76,7 +76,7 @@ def answers(tensors: Tensors, labels: Labels) -> torch.Tensor:
 def left_out_answers(labels: Labels, trust: float = TRUST) -> torch.Tensor:
     """For each image, the logits of a model that has seen neither it nor its group. It needs two or more groups."""
     folds, found = _folds(labels), torch.empty(len(labels.y), labels.classes)
-    for fold in folds.unique():
+    for fold in set(folds.tolist()):
         found[folds == fold] = answers(fit(labels.take(folds != fold), trust=trust), labels.take(folds == fold))
     return found
 

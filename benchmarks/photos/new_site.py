@@ -104,14 +104,14 @@ def scores_of(site: NewSite, random: np.random.Generator) -> Iterator[tuple[tupl
 def drawn(site: NewSite, count: int, random: np.random.Generator) -> torch.Tensor:
     """A mask of so many images of each class, or of all that the first half has."""
     y, mask = site.trained.y, torch.zeros_like(site.is_test)
-    for label in y.unique():
+    for label in sorted(set(y.tolist())):
         mask[random.permutation(np.flatnonzero((y == label) & ~site.is_test))[:count]] = True
     return mask
 
 
 def balanced_accuracy(logits: torch.Tensor, y: torch.Tensor) -> float:
     found = logits.argmax(dim=1)
-    return fmean(float((found[y == label] == label).float().mean()) for label in y.unique())
+    return fmean(float((found[y == label] == label).float().mean()) for label in sorted(set(y.tolist())))
 
 
 def _cells(scores: Scores, model: str) -> list[str]:

@@ -1,5 +1,6 @@
 """Compares an adapted model with the given one and with the labels alone, by cross-validation over groups."""
 
+from collections import Counter
 from collections.abc import Iterator
 
 import torch
@@ -28,7 +29,7 @@ def checked(labels: Labels, is_seen: torch.Tensor) -> tuple[AdaptationCheck | No
     """
     is_scored = ~is_seen & _has_enough_of_class(labels)
     scored = labels.take(is_scored)
-    if len(scored.units.unique()) < FEWEST_UNITS or len(scored.y.unique()) < 2:
+    if len(set(scored.units.tolist())) < FEWEST_UNITS or len(set(scored.y.tolist())) < 2:
         return None, 1.0
     adapted = few_labels.left_out_answers(labels)[is_scored]
     alone = few_labels.left_out_answers(labels, trust=0.0)[is_scored]
@@ -40,8 +41,9 @@ def checked(labels: Labels, is_seen: torch.Tensor) -> tuple[AdaptationCheck | No
 
 def _has_enough_of_class(labels: Labels) -> torch.Tensor:
     """For each image, whether another group has its class. If none has, no fit without the image can learn it."""
-    pairs = torch.stack([labels.y, labels.units], dim=1).unique(dim=0)
-    return pairs[:, 0].bincount(minlength=labels.classes)[labels.y] >= FEWEST_PER_CLASS
+    classes = labels.y.tolist()
+    groups = Counter(label for label, _ in set(zip(classes, labels.units.tolist(), strict=True)))
+    return torch.tensor([groups[label] >= FEWEST_PER_CLASS for label in classes])
 
 
 def _gain(before: torch.Tensor, after: torch.Tensor, scored: Labels) -> Difference:
