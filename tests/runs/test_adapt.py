@@ -68,26 +68,25 @@ def joint():
 
 
 @pytest.fixture(scope="module")
-def said(joint):
-    done = command("adapt", "joint", "few", "--to", "own")
-    assert done.exit_code == 0, done.exception
-    return done.stdout
+def own(joint):
+    quorate.adapt(joint, "few", to="own", verbose=False)
 
 
 def accuracy(model, images="later"):
     return quorate.evaluate(model, images).scores.accuracy.value
 
 
-def test_a_few_labels_mend_the_model_and_the_command_says_so(said):
-    assert accuracy("joint") < 0.7 and accuracy("own") > 0.9
-    check = quorate.load("own").adaptation.check
+def test_a_few_labels_mend_the_model_and_the_command_says_so(joint):
+    said = command("adapt", "joint", "few", "--to", "mended").stdout
+    assert accuracy("joint") < 0.7 and accuracy("mended") > 0.9
+    check = quorate.load("mended").adaptation.check
     assert check.images == 15 and check.given.before == pytest.approx(accuracy("joint", "few"))
     assert f"the adapted model  {100 * check.given.after:5.1f} %" in said and "better than the given model" in said
     assert max(map(len, said.splitlines())) <= 80
 
 
 @pytest.mark.slow
-def test_the_result_has_no_flag_and_no_promise_of_its_parent_and_its_card_names_the_parent(said, joint):
+def test_the_result_has_no_flag_and_no_promise_of_its_parent_and_its_card_names_the_parent(own, joint):
     image = next(Path("later").rglob("*.png"))
     assert None not in joint.answers(image)[0].values()
     assert [quorate.load("own").answers(image)[0][flag] for flag in ("unfamiliar", "unsure")] == [None, None]
@@ -102,7 +101,7 @@ def test_the_result_has_no_flag_and_no_promise_of_its_parent_and_its_card_names_
 
 
 @pytest.mark.slow
-def test_evaluate_knows_the_images_of_the_run_and_of_the_adaptation(said):
+def test_evaluate_knows_the_images_of_the_run_and_of_the_adaptation(own):
     assert len(quorate.evaluate("own", "few").seen.images) == 15
     assert len(quorate.evaluate(shutil.copy("own/adapter.safetensors", "lone.safetensors"), "few").seen.images) == 15
     assert not quorate.evaluate("own", "later").seen.images
@@ -110,7 +109,7 @@ def test_evaluate_knows_the_images_of_the_run_and_of_the_adaptation(said):
 
 
 @pytest.mark.slow
-def test_an_adapted_model_takes_a_new_class_and_works_without_quorate_and_without_the_run(said, monkeypatch, capsys):
+def test_an_adapted_model_takes_a_new_class_and_works_without_quorate_and_without_the_run(own, monkeypatch, capsys):
     draw("more", 5, classes=("amber", "blue", "violet"), stain=STAIN)
     Path("vit").rename("gone")
     try:

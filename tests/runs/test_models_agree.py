@@ -138,7 +138,7 @@ def predicted(name):
 
 
 def served(name, monkeypatch):
-    """The answers of the application that `quorate serve` would listen with."""
+    """As `predicted`, for the application that `quorate serve` would listen with."""
     answers = []
 
     class Server:
@@ -151,7 +151,7 @@ def served(name, monkeypatch):
 
     monkeypatch.setattr(serve, "make_server", Server)
     printed("serve", *name.words, "--port", "0")
-    return probabilities(answers)
+    return answers[0]["sha256"], probabilities(answers)
 
 
 @pytest.fixture(scope="module")
@@ -160,8 +160,9 @@ def expected():
 
 
 def test_the_kinds_are_different_models_and_the_versions_are_those_of_their_run(expected):
-    for (sha256, rows), (other, other_rows) in combinations(expected.values(), 2):
-        assert sha256 != other and rows != close_to(other_rows)
+    assert len({sha256 for sha256, _ in expected.values()}) == len(MODELS)
+    others = [rows for kind, (_, rows) in expected.items() if kind != "best"]  # it has converged, like the last
+    assert all(rows != close_to(other) for rows, other in combinations(others, 2))
     assert expected["last"][0] == json.loads(Path("runs/joint/report.json").read_text())["adapter_sha256"]
     assert expected["best"][0] == json.loads(read_metadata(Path("runs/joint/best.safetensors"))["sha256"])
     assert expected["unfinished"][0] == quorate.run(asked(2), verbose=False).details.adapter_sha256
@@ -171,7 +172,7 @@ def test_the_kinds_are_different_models_and_the_versions_are_those_of_their_run(
 def test_every_command_and_python_give_the_same_answers(kind, name, expected, monkeypatch):
     sha256, rows = expected[kind]
     assert predicted(name) == (sha256, close_to(rows))
-    assert served(name, monkeypatch) == close_to(rows)
+    assert served(name, monkeypatch) == (sha256, close_to(rows))
 
     model = quorate.load(name.name, **name.options)
     assert loaded(model) == close_to(rows)
