@@ -161,8 +161,8 @@ def expected():
 
 def test_the_kinds_are_different_models_and_the_versions_are_those_of_their_run(expected):
     assert len({sha256 for sha256, _ in expected.values()}) == len(MODELS)
-    others = [rows for kind, (_, rows) in expected.items() if kind != "best"]  # it has converged, like the last
-    assert all(rows != close_to(other) for rows, other in combinations(others, 2))
+    alike = [(a, b) for a, b in combinations(expected, 2) if expected[a][1] == close_to(expected[b][1])]
+    assert alike in ([], [("last", "visitors")])  # the owners get the model for visitors if that is no worse
     assert expected["last"][0] == json.loads(Path("runs/joint/report.json").read_text())["adapter_sha256"]
     assert expected["best"][0] == json.loads(read_metadata(Path("runs/joint/best.safetensors"))["sha256"])
     assert expected["unfinished"][0] == quorate.run(asked(2), verbose=False).details.adapter_sha256
