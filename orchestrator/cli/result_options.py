@@ -31,9 +31,9 @@ MODEL_NAME = click.Path(readable=False)
 
 @contextmanager
 def result_folder(wanted: Wanted) -> Iterator[Found]:
-    """The result of a run, in a temporary folder unless it has one. Says on stderr which version that is."""
+    """The result, in a temporary folder unless it has one. Says on stderr which version that is."""
     with TemporaryDirectory(prefix="quorate-") as folder:
-        found = find_result(wanted, Path(folder), needs_run=True)
+        found = find_result(wanted, Path(folder))
         if found.note:
             print_error(found.note)
         yield found

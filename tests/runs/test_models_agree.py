@@ -13,6 +13,7 @@ import quorate
 from quorate.infra.safetensors_header import read_metadata
 from quorate.orchestrator.api.functions import read
 from quorate.orchestrator.cli import serve
+from quorate.orchestrator.export import bundle
 from quorate.orchestrator.storage import run_folder, snapshots
 from quorate.orchestrator.storage.model_lookup import Wanted
 from quorate.orchestrator.use.scoring.at_sites import experiment_for
@@ -257,7 +258,7 @@ def namesake(request):
 def test_a_name_with_two_meanings_is_refused_and_each_can_be_named(kind, name, expected, namesake):
     namesake(name.name, "runs/joint/best.safetensors")
     cure = f"write ./{name.name} for the path, or runs/{name.name} for the run"
-    for first, *rest in (("predict", "new"), ("evaluate", "new"), ("serve", "--port", "0")):
+    for first, *rest in (("predict", "new"), ("evaluate", "new"), ("serve", "--port", "0"), ("export", "--to", "out")):
         assert cure in refusal(first, *name.words, *rest)
     with pytest.raises(ConfigError, match=cure):
         quorate.load(name.name, **name.options)
@@ -275,11 +276,18 @@ def test_start_from_and_the_functions_of_earlier_releases_refuse_it_too(expected
 
 def test_what_only_takes_runs_is_not_disturbed_by_an_export_of_that_name(expected, namesake, tmp_path):
     namesake("joint", "runs/joint/best.safetensors")
-    printed("export", "joint", "--to", str(tmp_path / "export"))
+    bundle.export("joint", tmp_path / "export")
     assert predicted(Name(str(tmp_path / "export")))[0] == expected["last"][0]
     assert "joint" in str(quorate.compare(["joint"]))
     assert run_folder.find_folder("joint") == Path("runs/joint")
     assert "wrote" in command("report", "joint", "--html", "--pictures", "new").stderr
+
+
+def test_export_copies_the_path_if_the_name_is_written_as_one(expected, request, tmp_path):
+    shutil.copytree("adapted", "joint")
+    request.addfinalizer(lambda: shutil.rmtree("joint"))
+    printed("export", "./joint", "--to", str(tmp_path / "export"))
+    assert predicted(Name(str(tmp_path / "export")))[0] == expected["adapted"][0]
 
 
 def test_the_export_of_another_run_does_not_supply_a_version_that_the_run_lacks(namesake):
