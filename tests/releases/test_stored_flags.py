@@ -79,7 +79,8 @@ def test_an_export_is_adapted() -> None:
     model = quorate.adapt("exported", "images/north", to="own", verbose=False)
     assert model.adaptation.parent == "finished@5" and model.classes == quorate.load("exported").classes
     scores = quorate.evaluate(model, "images/north", against="exported")
-    assert scores.sha256 != scores.other.sha256 and scores.scores.accuracy.value > 0.9
+    assert scores.sha256 != scores.other.sha256
+    assert scores.scores.accuracy.value > scores.other.scores.accuracy.value  # it has learned these images
 
 
 def test_a_site_shows_and_uses_what_it_kept(expected: Any, monkeypatch: pytest.MonkeyPatch) -> None:
