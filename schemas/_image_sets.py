@@ -10,6 +10,7 @@ from typing import Self
 from quorate.schemas.base import digest
 from quorate.schemas.events import DescribedEvent, JoinedEvent, facts_of
 from quorate.schemas.experiment import Experiment
+from quorate.schemas.messages import Split
 from quorate.schemas.run_records import Event
 from quorate.schemas.splits import KEY_LENGTH, SplitRecord
 
@@ -24,7 +25,8 @@ def digests(record: SplitRecord | None) -> dict[str, str]:
     """The facts `images` and `test_images` of the event `described`. The first is the same for every seed."""
     if record is None:
         return {}
-    tested = (text for use, text in record.keys.items() if use in UNLEARNED)
+    tested = [text for use, text in record.keys.items() if use in UNLEARNED]
+    tested += () if record.keys.get("test") else record.folds
     return {"images": _digest(record.keys.values()), "test_images": _digest(tested)}
 
 
@@ -53,11 +55,12 @@ class ImageSet:
                 described = facts
             if isinstance(facts, DescribedEvent | JoinedEvent):
                 clients |= facts.clients
+        splits = [Split.model_validate(parts) for parts in clients.values()]
         partition = experiment.data.partition if experiment.data else None
         return cls(
             seed=experiment.seed,
-            count=sum(sum(parts.values()) for parts in clients.values()),
-            test_count=sum(parts.get("test", 0) for parts in clients.values()),
+            count=sum(split.images for split in splits),
+            test_count=sum(split.tested for split in splits),
             count_depends_on_seed=partition is not None and partition.name not in DEAL_OUT_ALL,
             digest=described.images,
             test_digest=described.test_images,

@@ -73,6 +73,15 @@ def shared(part: Paired, owners: int) -> Paired:
     return part.model_copy(update={"variance": owners * part.variance, "cubes": owners**2 * part.cubes})
 
 
+def of_folds(pair: Paired) -> Paired:
+    """The pair with twice its variance, for images that were tested by cross-validation.
+
+    Each image then also trains the models that test the others. What two images do to each other counts twice in the
+    mean, and the variance of single images has it only once. docs/cross-validation.md has a simulation.
+    """
+    return pair.model_copy(update={"variance": min(1.0, 2 * pair.variance)})
+
+
 def difference(parts: Sequence[Paired], z: float, *, by_images: bool = False) -> Difference:
     """The mean of independent parts, with a margin of z standard errors. by_images: else each part counts the same.
 

@@ -150,6 +150,13 @@ DISCLOSURES = (
         "updates, which the method computes from the images and their labels",
         {"ClientResult": "update payload_bytes", "BlobRef": "key sha256 size"},
     ),
+    Disclosure(
+        "sums for each fifth of the images, test images included, and how many images are in folds",
+        {"Split": "cross_validated"},
+        when="with `use_all_labels`, and never with `privacy`, a `min_count` or `cross_validation: false`",
+        is_sent=lambda experiment: experiment.get("use_all_labels") and not experiment.get("privacy"),
+        is_allowed=lambda policy: policy.allows_folds,
+    ),
     TRAINING,
     Disclosure(
         "each client's exact accuracies, and about how many patients or other groups its test images are of",
@@ -218,7 +225,7 @@ DISCLOSURES = (
 
 POOL_ONLY = {
     "Description": "split stacks",
-    "SplitRecord": "keys is_complete keeps_groups",
+    "SplitRecord": "keys is_complete keeps_groups folds",
     "SplitChanges": "copied grouped",
 }
 """Fields that only a simulation fills."""
@@ -226,7 +233,7 @@ POOL_ONLY = {
 WITHOUT_SCORES = {"ClientResult": "client private failed unreadable", "BlobRef": "key sha256 size"}
 """All that a site says of an evaluation with privacy per image or group, which must protect the test images too."""
 
-MOST_REVEALING: ExperimentJson = {"start_from": True, "evaluate": {"thresholds": True}}
+MOST_REVEALING: ExperimentJson = {"start_from": True, "use_all_labels": True, "evaluate": {"thresholds": True}}
 """An experiment that asks for everything."""
 
 

@@ -150,6 +150,12 @@ class Evaluations:
         return mean(self.validations.get(version, {}).values())
 
     @property
+    def cross_validated(self) -> tuple[str, ...]:
+        """The clients that are tested on their folds."""
+        splits = sorted(self.clients.items())
+        return tuple(name for name, split in splits if split.get("cross_validated") and not split.get("test"))
+
+    @property
     def score(self) -> str:
         """What picks the best version."""
         return str(self.spec.get("score", "accuracy"))

@@ -227,6 +227,9 @@ class Experiment(Frozen):
     `model.classes: null` stands for the earlier classes and then the new ones of the data.
     public: a data set of public images, for methods that need one; only workers of the pool read it.
     model: the frozen CLIP and its texts. method: what the clients train, and how the server merges it.
+    use_all_labels: `logistic` learns from all images, and cross-validation tests it (docs/cross-validation.md). With
+    privacy per image or group, it also trains on the validation images. Other methods ignore the key, and so do runs
+    with `evaluate.patience` or `evaluate.thresholds`, which need validation images.
     rounds: when a round closes. selector: whom to ask. aggregator: how many updates become one step.
     codec: how an update is compressed. transforms: steps applied to an update before compression, such as clipping.
     privacy: differential privacy per client, image or group. secure_aggregation: hides each update from the
@@ -247,6 +250,7 @@ class Experiment(Frozen):
     model: Model = Model()
     start_from: str | None = Field(default=None, exclude_if=lambda start: start is None)
     method: Choice
+    use_all_labels: bool = Field(default=False, exclude_if=operator.not_)
     rounds: Rounds = Rounds()
     selector: Choice = Choice(name="uniform")
     aggregator: Choice = Choice(name="mean")
@@ -283,6 +287,10 @@ class Experiment(Frozen):
     def is_protected(self) -> bool:
         """Whether the run has differential privacy or secure aggregation."""
         return bool(self.privacy or self.secure_aggregation)
+
+    def with_all_labels(self, uses_all: bool) -> Self:
+        """The experiment with this value for `use_all_labels`."""
+        return self.model_copy(update={"use_all_labels": uses_all})
 
     @field_validator("secure_aggregation", mode="before")
     @classmethod

@@ -295,11 +295,25 @@ def _is_since(sender: str | None, minor: int) -> bool:
 
 
 class Split(Frozen):
-    """Numbers of images of one client or held-out domain."""
+    """Numbers of images of one client or held-out domain.
+
+    cross_validated: the training images that are in folds. They take the place of test images if there are none.
+    """
 
     train: Count = 0
     val: Count = 0
     test: Count = 0
+    cross_validated: Count = Field(default=0, exclude_if=operator.not_)
+
+    @property
+    def images(self) -> int:
+        """How many images there are in all."""
+        return self.train + self.val + self.test
+
+    @property
+    def tested(self) -> int:
+        """How many images the scores are about."""
+        return self.test or self.cross_validated
 
 
 class Description(Frozen):

@@ -20,6 +20,8 @@ class Policy(Frozen):
     approve: each experiment waits for `quorate approve`.
     share_own_model: a model of this site's images alone may go to other sites, and theirs are scored here.
     inner_blocks: whether runs may have `model.inner_blocks`, whose sums show more of the images.
+    cross_validation: whether runs may get sums for each fold. If not, or with a `min_count`, the site keeps its
+    validation and test images out of the training, and the other sites cross-validate without it.
     """
 
     methods: tuple[Shown, ...] | None = None
@@ -33,6 +35,7 @@ class Policy(Frozen):
     approve: bool = False
     share_own_model: bool = False
     inner_blocks: bool = True
+    cross_validation: bool = True
 
     @model_validator(mode="after")
     def _check_epsilon(self) -> Self:
@@ -52,6 +55,11 @@ class Policy(Frozen):
         """Whether any count may leave, however small it is, and also by class."""
         return self.per_class and self.min_count == 1
 
+    @property
+    def allows_folds(self) -> bool:
+        """Whether sums of a fifth of the images may leave. They could be of fewer than `min_count`."""
+        return self.cross_validation and self.min_count == 1
+
     def is_too_few(self, count: float) -> bool:
         """Whether a number of images is too small to be reported. Zero is not."""
         return 0 < count < self.min_count
@@ -67,6 +75,8 @@ class Policy(Frozen):
                 yield f"{name}: {', '.join(allowed) or 'none'}"
         if not self.inner_blocks:
             yield "no run with model.inner_blocks"
+        if not self.cross_validation:
+            yield "no cross-validation: validation and test images stay out of the training"
         if self.masks:
             yield "only masked updates leave"
         if self.epsilon:

@@ -81,6 +81,12 @@ class Report(Frozen):
     virtual_seconds: float | None = Field(None, description="virtual seconds; null for a run on the wall clock")
     objective: StoredObjective = Field("single_label", description="decides what accuracy means (docs/labels.md)")
     accuracy: Accuracies
+    cross_validated: tuple[Name, ...] = Field(
+        (),
+        exclude_if=operator.not_,
+        description="the clients whose scores are of models that leave out one fold each. The delivered model has "
+        "learned from all their folds",
+    )
     benefit: Benefit | None = Field(None, exclude_if=operator.not_, description="against each owner alone")
     not_compared: str = Field("", exclude_if=operator.not_, description="why there is no `benefit`")
     change: Change | None = Field(None, exclude_if=operator.not_, description="with `start_from`: against version 0")

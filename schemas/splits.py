@@ -12,6 +12,9 @@ from quorate.schemas.base import Frozen, Name
 Use = Literal["train", "val", "test", "free"]
 """The part of an image. `free`: it is held out or belongs to no client, so a later run may put it into any part."""
 
+FOLDS = 5
+"""Of cross-validation (see `workers.folds`)."""
+
 KEY_LENGTH = 8
 Keys = Annotated[str, StringConstraints(pattern=rf"^([A-Za-z0-9+/]{{{KEY_LENGTH}}})*$")]
 """Short hashes in base64, one after the other."""
@@ -22,11 +25,13 @@ class SplitRecord(Frozen):
 
     keys: by use, the hashes of the images' contents, names and groups. is_complete: no earlier run lacked a record.
     keeps_groups: the images have groups, and the partition kept each with one client.
+    folds: if the run cross-validates, the hashes of the contents and names of the training images in each fold.
     """
 
     keys: dict[Use, Keys] = Field(repr=False)
     is_complete: bool = True
     keeps_groups: bool = Field(default=False, exclude_if=lambda keeps: not keeps)
+    folds: tuple[Keys, ...] = Field(default=(), repr=False, exclude_if=lambda folds: not folds)
 
 
 class EarlierRun(Frozen):

@@ -15,6 +15,7 @@ import torch
 from torch import nn
 
 from quorate.schemas.base import Choice, Frozen, Plugin
+from quorate.schemas.errors import ConfigError
 from quorate.schemas.messages import ALL
 from quorate.schemas.objective import Objective
 from quorate.workers.orchestrator_plugins import KEPT, Aggregator, Fold, kept_by  # noqa: F401  methods use KEPT
@@ -67,6 +68,7 @@ class Traits:
     incoming model is. `merge` gets the plain sum of the updates in float64. Privacy per image or group relies on it.
     inner_blocks: it uses the statistics of `model.inner_blocks`. A feature is then the embedding followed by the
     vectors of `Setting.statistics`, each scaled to length 1. See INNER for the names of its tensors.
+    cross_validates: with `use_all_labels` it gets `Client.folds`, and has the models of `Method.without`.
     """
 
     sums: bool = True
@@ -88,6 +90,7 @@ class Traits:
     once: tuple[str, ...] = ()
     clips: bool = False
     inner_blocks: bool = False
+    cross_validates: bool = False
 
 
 @dataclass(frozen=True)
@@ -117,6 +120,7 @@ class Client:
     incoming: the tensors of the model to start from. train, val: the client's examples for training and validation.
     private: the tensors that the client kept as `Update.private`; empty at first. group: the group of the model.
     groups: with `privacy.unit: group`, a number for the patient or other group of each training example, int64 (N,).
+    folds: with cross-validation, the fold of each training example, int64 (N,); 5 if it is in none.
     """
 
     name: str
@@ -128,6 +132,7 @@ class Client:
     private: Tensors = field(default_factory=dict)
     group: str = ALL
     groups: torch.Tensor | None = None
+    folds: torch.Tensor | None = None
 
     def generator(self, purpose: str) -> torch.Generator:
         """A generator for one purpose. It gives this client the same numbers on every worker and in every attempt."""
@@ -332,6 +337,13 @@ class Method(Plugin, ABC):
     def personal(self, setting: "Setting", group: str, incoming: Tensors, private: Tensors) -> nn.Module:
         """The model that a client is evaluated with. By default the group's model."""
         return self.restore(setting, group, incoming)
+
+    def without(self, model: Tensors, folds: Sequence[int]) -> Tensors:
+        """The tensors of a model that has not learned from one fold, or from that and the next.
+
+        The first fold has no part in its settings either. Only a method that `cross_validates` is asked.
+        """
+        raise ConfigError(f"{type(self).__name__} cannot cross-validate", hint="set use_all_labels: false")
 
     def restore(self, setting: "Setting", group: str, tensors: Tensors) -> nn.Module:
         """The model of `build` with these tensors, on the device of the class texts."""

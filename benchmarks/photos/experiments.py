@@ -178,7 +178,8 @@ ON_SETS: dict[str, Callable[[Sequence[Path]], Iterator[Cell]]] = {
 
 @cache
 def _proposed(folder: Path) -> Changes:
-    return quorate.init(folder, verbose=False)
+    """With the split 60/20/20, which all methods and baselines share."""
+    return quorate.init(folder, verbose=False) | {"use_all_labels": False}
 
 
 def _on_embedding(folder: Path) -> Changes:

@@ -32,6 +32,7 @@ from quorate.workers.data.images import UNREADABLE_HINT, Images
 from quorate.workers.data.owners import Owner, Owners, owners_of, read_images
 from quorate.workers.data.run_split import Splitter
 from quorate.workers.execution.site import shared_domains
+from quorate.workers.execution.site_result import split_of
 from quorate.workers.governance import _announcement, _exposure, refusals
 from quorate.workers.models._base import Backbone
 from quorate.workers.pixels import image_files
@@ -57,7 +58,7 @@ def check_experiment(plan: Plan, environment: Settings, findings: Findings) -> N
             images, owners = preflight.read_data(experiment, environment)
             findings.warnings += data_warnings(images, owners)
             if earlier := starting_model.earlier_run(experiment):
-                owners = _owners_after(earlier, Splitter(experiment.data, experiment.seed), images, findings)
+                owners = _owners_after(earlier, Splitter.of(experiment, experiment.data), images, findings)
                 facts = starting_model.read(str(experiment.start_from)).facts
                 findings.warnings += _earlier_classes.warnings(facts, experiment, plan.method, owners.classes)
             classes, paths = starting_model.classes_of(experiment, owners.classes), images.paths
@@ -139,6 +140,11 @@ def _counts(owner: Owner, *, held_out: bool) -> str:
     parts, classes = owner.parts, int((owner.images.class_counts() > 0).sum())
     what = "with captions" if owner.images.objective == "captions" else f"of {counted(classes, 'class')}"
     kind = "held out" if held_out else f"{len(parts.train)} train, {len(parts.val)} val"
+    if in_folds := split_of(owner).cross_validated:
+        kept = {"val": len(parts.val), "test": len(parts.test)}
+        others = "".join(f", {count} {part}" for part, count in kept.items() if count)
+        which = "all" if in_folds == len(parts.train) else f"{in_folds} of them"
+        return f"{counted(len(owner.images), 'image')} {what}: {len(parts.train)} train, {which} in folds{others}"
     return f"{counted(len(owner.images), 'image')} {what}: {kind}, {len(parts.test)} test"
 
 

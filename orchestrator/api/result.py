@@ -330,11 +330,13 @@ class Result:
         if isinstance(source, bool):
             experiment = Experiment.from_stored(first(self._events, StartedEvent).experiment)
             split = run_folder.read_split(self.folder)
-            images = pictures.of_test_splits(experiment, settings.read().cache, self._wanted.plugins, split)
+            folds = pictures.tested_images(experiment, settings.read().cache, self._wanted.plugins, split)
         else:
-            images = pictures.of_folder(Path(source).expanduser(), self._classifier.facts.classes)
+            folds = dict.fromkeys(pictures.of_folder(Path(source).expanduser(), self._classifier.facts.classes))
         with standard_settings():
-            return pictures.classified(images, self._classifier)
+            models = {fold: self._opened.without(fold) for fold in set(folds.values()) if fold is not None}
+            without = {image: models[fold] for image, fold in folds.items() if fold is not None}
+            return pictures.classified(list(folds), self._classifier, without)
 
     def _read_stored(self) -> Report | AdapterFacts:
         """The report of the run, or the facts of an adapter that has none beside it."""

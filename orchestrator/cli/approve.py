@@ -45,7 +45,7 @@ def approve(experiment: str | None, yes: bool, revoke: bool, site: Path | None) 
         click.echo(f"experiment {sha256[:SHOWN]} is not approved any more")
         return
     _print_experiment(request, here.policy)
-    _print_updates(request.experiment, site or SITE_FILE)
+    _print_updates(request.experiment, site or SITE_FILE, here.policy)
     if yes or _is_confirmed(sha256):
         approvals.approve(sha256)
         click.echo(f"approved {sha256[:SHOWN]}: the site works for it from the next task on")
@@ -92,22 +92,23 @@ def _print_experiment(request: ApprovalRequest, policy: Policy) -> None:
         click.echo(textwrap.fill(str(item), console.width, initial_indent="- ", subsequent_indent="  "))
 
 
-def _print_updates(experiment: Experiment, site: Path) -> None:
+def _print_updates(experiment: Experiment, site: Path, policy: Policy) -> None:
     """What the updates of this method hold, and what they show."""
     name, console = experiment.method.name, formatting.stdout()
     sends = next((p.facts.get("sends") for p in about("quorate.workers.methods") if p.name == name), None)
     print_lines(console, f"The updates of {name}. {sends or 'The method does not say what they hold.'}", wrap=True)
-    for line in _exposure_of(experiment, site):
+    for line in _exposure_of(experiment, site, policy):
         click.echo(textwrap.fill(line, console.width, initial_indent="- ", subsequent_indent="  "))
 
 
-def _exposure_of(experiment: Experiment, site: Path) -> Iterator[str]:
+def _exposure_of(experiment: Experiment, site: Path, policy: Policy) -> Iterator[str]:
     if privacy := experiment.privacy:
         yield f"privacy per {privacy.unit} with epsilon {privacy.epsilon:g} limits what the model shows"
         if privacy.noise_by == "server":
             yield "the coordinator adds the noise, so it sees the updates, or with masks their sums, without noise"
     elif experiment.method.name == "logistic":
         yield from _exposure.of_sums(_training_images(site))
+        yield from _exposure.of_folds(policy) if experiment.use_all_labels else ()
     else:
         yield "this run has no differential privacy, so its updates can reveal something about the images"
 

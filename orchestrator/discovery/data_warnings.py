@@ -47,7 +47,7 @@ def _never_trained(owners: Owners) -> Iterator[str]:
     """A warning if a class has test images, but no client trains on it."""
     everyone = (owners.clients | owners.held_out).values()
     trained = {name for owner in everyone for name in _classes(owner, owner.parts.train)}
-    tested = {name for owner in everyone for name in _classes(owner, owner.parts.test)}
+    tested = {name for owner in everyone for name in _classes(owner, owner.parts.tested)}
     if names := sorted(tested - trained):
         hint = "add training images; exclude test images without a label"
         yield f"tested but never trained on here: {join_quoted(names)} ({hint})"
@@ -67,7 +67,7 @@ def share_no_class(images: Images) -> bool:
 
 def _untested(owners: Owners) -> Iterator[str]:
     """A warning if some clients have no test image. If none has, that is a doubt about the reading."""
-    names = [name for name, owner in owners.clients.items() if not len(owner.parts.test)]
+    names = [name for name, owner in owners.clients.items() if not len(owner.parts.tested)]
     if names and len(names) < len(owners.clients):
         hint = "add images; for simulated owners, set `at_least: 10` in the partition `dirichlet`, or use fewer clients"
         yield f"no test image, and so no score: {listed(names, 4)} ({hint})"

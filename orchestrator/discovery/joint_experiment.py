@@ -23,6 +23,7 @@ model:
 {model}
   # classes: [CLASS, CLASS]  # then a site with another class cannot take part
 method: logistic  # others: quorate list method
+{all_labels}
 secure_aggregation: {masks}  # with masks the coordinator sees only sums over several sites
 # privacy: {{epsilon: 3, unit: image}}  # limits what the sums show of one image, at a cost in accuracy
 rounds:
@@ -36,6 +37,7 @@ def joint_experiment(name: str, sites: Sequence[str], backbone: str | None, *, m
         name=json.dumps(name),
         sites=json.dumps(list(sites)),
         model=_model_text(backbone or SIGLIP),
+        all_labels=new_experiment.ALL_LABELS,
         masks=json.dumps(masks),
         evaluate=new_experiment.PERSONAL,
     )

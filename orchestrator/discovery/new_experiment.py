@@ -62,6 +62,10 @@ rounds:
   floor: {floor}  # with how many a round may close at its deadline
 {evaluate}"""
 _INNER_BLOCKS = "\n  inner_blocks: true  # also use texture from inside the image tower"
+ALL_LABELS = "use_all_labels: true  # learn from all images, and test by cross-validation"
+FEWER_LABELS = "use_all_labels: false  # true learns from all images, but sends six times as much"
+MOST_CROSS_VALIDATED, MOST_CLASSES_IN_FOLDS = 5000, 20
+"""More images gain little from cross-validation, and with more classes its updates are large."""
 PERSONAL = """\
 evaluate:
   personal: true  # each owner adapts the joint model to its own images
@@ -185,5 +189,6 @@ def _hold_out_text(data: Data) -> str:
 
 def _method_text(images: Images) -> str:
     if images.objective == "single_label":
-        return "method: logistic  # others: quorate list method"
+        is_small = len(images) <= MOST_CROSS_VALIDATED and len(images.classes) <= MOST_CLASSES_IN_FOLDS
+        return f"method: logistic  # others: quorate list method\n{ALL_LABELS if is_small else FEWER_LABELS}"
     return f"objective: {images.objective}\nmethod: fedavg  # others: quorate list method"

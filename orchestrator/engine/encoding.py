@@ -51,7 +51,7 @@ def encode_images(
 
 
 def _images(description: Description) -> int:
-    return sum(split.train + split.val + split.test for split in (description.clients | description.held_out).values())
+    return sum(split.images for split in (description.clients | description.held_out).values())
 
 
 def _task(site: str | None, number: int, now: float) -> OpenTask:

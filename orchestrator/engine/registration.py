@@ -31,6 +31,8 @@ PAUSE_S, LONGEST_PAUSE_S = 5.0, 30.0
 UNKNOWN_PRECISION = "open_clip: precision: Input should be 'fp32', 'bf16' or 'fp16'"
 """What workers before 0.7 say of the experiment that `quorate init` writes."""
 
+TOO_OLD = "its worker is of an older version than this run"
+
 EARLIER_REFUSALS = ("this site sends only ", "this site needs sums of ", "this site is enrolled with ", "the run uses ")
 """How the messages begin with which sites up to release 0.5 refuse every task of a kind."""
 
@@ -122,7 +124,7 @@ def refusal(message: str) -> str:
     if not message.startswith("the setting is not understood: unknown key"):
         return message
     run = f"Quorate {__version__}"
-    return f"its worker is of an older version than this run ({run}): install the same version on both machines"
+    return f"{TOO_OLD} ({run}): install the same version on both machines"
 
 
 def objection(

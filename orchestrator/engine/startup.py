@@ -3,7 +3,7 @@
 A run that has a version already continues with a replay instead (engine.replay).
 """
 
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
 from functools import cached_property, partial
@@ -16,6 +16,7 @@ from quorate.orchestrator.engine.encoding import encode_images, encodes_first
 from quorate.orchestrator.engine.events import _first_warnings, _site_classes, adapters
 from quorate.orchestrator.engine.liveness import LivenessMonitor
 from quorate.orchestrator.engine.registration import (
+    TOO_OLD,
     CheckedDescriptions,
     check_descriptions,
     classes_of,
@@ -113,16 +114,10 @@ class Startup:
 
         Raises RunFailed if fewer than `floor` clients would train.
         """
-        setting = self.commits.put_setting(canonical(Setting(experiment=self.plan.experiment, earlier=self._earlier)))
-        sites: tuple[str | None, ...] = self.plan.experiment.sites or (None,)
-        asked = sorted((self._task("describe", site) for site in sites), key=lambda task: task.task_id)
-        self.tasks.ask(
-            asked,
-            setting,
-            needs=lambda absent: self._needs(self._described(asked).fitting, absent),
-            has_plenty=lambda: self._has_quorum(self._described(asked).fitting),
-            is_doomed=lambda absent: self._is_doomed(self._described(asked).fitting, absent),
-        )
+        asked = self._ask_for_descriptions()
+        older = [site for site, reason in self._described(asked).refused.items() if reason.startswith(TOO_OLD)]
+        if older and self.plan.experiment.use_all_labels:
+            asked = self._ask_without_all_labels(older)
         found = self._described(asked)
         later = [*self.tasks.open.values(), *self.tasks.expired.values()]
         if encodes_first(self.plan):  # a site encodes before it answers this task; the one in its queue is ignored
@@ -147,6 +142,28 @@ class Startup:
         if not clients:
             raise RunFailed(f"run {self.run}: no client has images to train on")
         return tuple(found.fitting)
+
+    def _ask_for_descriptions(self, name: str = "describe") -> list[OpenTask]:
+        """Send the tasks, and wait for their answers. name: a part of their ids."""
+        setting = self.commits.put_setting(canonical(Setting(experiment=self.plan.experiment, earlier=self._earlier)))
+        sites: tuple[str | None, ...] = self.plan.experiment.sites or (None,)
+        asked = sorted((self._task("describe", site, name) for site in sites), key=lambda task: task.task_id)
+        self.tasks.ask(
+            asked,
+            setting,
+            needs=lambda absent: self._needs(self._described(asked).fitting, absent),
+            has_plenty=lambda: self._has_quorum(self._described(asked).fitting),
+            is_doomed=lambda absent: self._is_doomed(self._described(asked).fitting, absent),
+        )
+        return asked
+
+    def _ask_without_all_labels(self, older: Sequence[str]) -> list[OpenTask]:
+        """Begin again with the split that older workers know. They cannot train beside others that cross-validate."""
+        reason = f"all owners keep the split 60/20/20: {', '.join(older)} must be upgraded for use_all_labels"
+        self.journal.record("warned", self.clock.now(), 0, reason=reason)
+        self.plan = replace(self.plan, experiment=self.plan.experiment.with_all_labels(False))
+        self.answers.clear()
+        return self._ask_for_descriptions("describe-again")
 
     def _described(self, asked: list[OpenTask]) -> CheckedDescriptions:
         """Which of the answers so far fit together."""
@@ -332,6 +349,7 @@ class Startup:
             self.journal.record("warned", self.clock.now(), 0, reason=warning[:1000])
         return tensors, assignment
 
-    def _task(self, kind: str, site: str | None) -> OpenTask:
-        facts = {"task_id": f"v0-{kind}-{site or 'pool'}", "kind": kind, "site": site, "asked_at": self.clock.now()}
+    def _task(self, kind: str, site: str | None, name: str = "") -> OpenTask:
+        task_id = f"v0-{name or kind}-{site or 'pool'}"
+        facts = {"task_id": task_id, "kind": kind, "site": site, "asked_at": self.clock.now()}
         return OpenTask.model_validate({**facts, "base": 0, "clients": ()})

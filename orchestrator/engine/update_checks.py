@@ -88,7 +88,8 @@ def _impossible_doubt(result: ClientResult, task: OpenTask, descriptions: Iterab
         return ""
     described = [d.clients[c] for d in descriptions if d.site == task.site for c in task.clients if c in d.clients]
     counted = max(sums.validation.images, sums.certifying.answered(), sum(sums.distances.values()))
-    most = 2 * sum(split.val for split in described)  # a site that cannot record its split may find new images
+    # A site that cannot record its split may find new images.
+    most = 2 * sum(split.val + split.cross_validated for split in described)
     return "the sums are of more validation images than the clients have" if counted > most else ""
 
 

@@ -6,6 +6,7 @@ The rules look at what plugins say of themselves, never at their names.
 from collections.abc import Iterator
 from itertools import chain
 
+from quorate.orchestrator.experiment.following import can_use_all_labels
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.schemas.experiment import Experiment, Simulate
 from quorate.schemas.objective import IN_WORDS
@@ -33,6 +34,8 @@ def _objective(plan: Plan) -> Iterator[str]:
         yield "a run on captions has no classes; leave out model.classes"
     if (e.objective, e.method.params.get("loss")) in (("multi_label", "contrastive"), ("captions", "cross_entropy")):
         yield f"objective {e.objective} has a loss of its own; leave out method.params.loss"
+    if e.use_all_labels and not can_use_all_labels(e, plan.method.traits):
+        yield f"method {name} cannot use all labels in this experiment; leave out use_all_labels"
     if e.evaluate.error_rate and not plan.method._is_calibrated(e.objective):
         yield "evaluate.error_rate needs one class per image and one model for all clients; use method logistic"
     if e.evaluate.error_rate and not e.sites and (e.privacy or not e.evaluate.per_class):

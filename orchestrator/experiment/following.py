@@ -43,6 +43,14 @@ def following_unit(experiment: Experiment) -> Experiment:
     return experiment.model_copy(update={"method": method, "privacy": privacy})
 
 
+def can_use_all_labels(experiment: Experiment, traits: Traits) -> bool:
+    """Whether the method can, and nothing else in the experiment needs the validation images."""
+    spec, privacy = experiment.evaluate, experiment.privacy
+    if spec.patience or spec.thresholds or spec.all_images or experiment.defaults == "0.3":
+        return False
+    return privacy.is_per_unit and traits.clips if privacy else traits.cross_validates
+
+
 def fitting_rounds(experiment: Experiment, traits: Traits, aggregator: Aggregator, is_chosen: IsChosen) -> Rounds:
     """The rounds, with the staleness and the numbers of clients that method and aggregator need."""
     rounds, changes = experiment.rounds, dict[str, Any]()

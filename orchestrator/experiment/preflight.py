@@ -27,7 +27,7 @@ from quorate.workers.data.features import Features
 from quorate.workers.data.image_copies import with_copies
 from quorate.workers.data.images import UNREADABLE_HINT, Images
 from quorate.workers.data.owners import Owners
-from quorate.workers.data.run_split import as_in_0_3
+from quorate.workers.data.run_split import Splitter, as_in_0_3
 from quorate.workers.execution import training_device
 from quorate.workers.execution.run_data import RunData
 from quorate.workers.models._base import Backbone
@@ -146,8 +146,8 @@ def read_data(experiment: Experiment, environment: Settings) -> tuple[Images, Ow
         raise ConfigError(f"the data are at {sites} and can only be checked there", hint="quorate check site.yaml")
     images = data_owners.read_images(experiment.data, environment.cache)
     images = as_in_0_3(images) if experiment.defaults == "0.3" else with_copies(images, environment.cache)
-    independent = bool(experiment.privacy and experiment.privacy.is_per_unit)
-    owners = data_owners.owners_of(images, experiment.data, seed=experiment.seed, independent=independent)
+    splitter = Splitter.of(experiment, experiment.data)
+    owners = splitter.owners(images, splitter.decide(images)[0] if splitter.cross_validates else None)
     owners.check_objective(experiment.objective)
     check_units(experiment, owners)
     return images, owners

@@ -204,7 +204,7 @@ def _data(card: CardData, evaluations: Evaluations, scores: Mapping[str, Score])
         (name, text(_domain(evaluations, name)), *(split.get(part, "–") for part in ("train", "val", "test")))
         for name, split in (evaluations.clients | splits).items()
     ]
-    skipped = sum(card.report.skipped.values())
+    skipped, in_folds = sum(card.report.skipped.values()), evaluations.cross_validated
     classes = [
         f"Classes: {', '.join(map(text, card.facts.classes))}.",
         f"Prompts: {', '.join(map(code, card.facts.prompts))}.",
@@ -214,6 +214,7 @@ def _data(card: CardData, evaluations: Evaluations, scores: Mapping[str, Score])
         *(classes if card.facts.classes else ["The images have captions. None is part of this export."]),
         "The numbers of images are those that the owners reported. Nobody trains on held-out images.",
         table(("owner", "domain", "train", "validation", "test"), rows),
+        *(["Where there are no test images, cross-validation has tested the training images."] if in_folds else []),
         *([f"{skipped} unreadable files were skipped."] if skipped else []),
     ]
 
@@ -228,12 +229,13 @@ def _accuracy(card: CardData, evaluations: Evaluations, scores: Mapping[str, Sco
         f"{name} (held out)" if name in evaluations.held_out else name: score for name, score in sorted(scores.items())
     }
     group = " Each owner used the model of its own group, which may be another one." if card.facts.group else ""
+    folds = " Models that leave out one fold stand in for it." if evaluations.cross_validated else ""
     ranking = ranking_scores(evaluations.scores(card.facts.version))
     columns = ("test images", "zero-shot", "accuracy", "95 % interval")
     return [
         "## Accuracy",
         *_personal_accuracy(card, evaluations),
-        f"Version {card.facts.version} on the owners' test images.{group}",
+        f"Version {card.facts.version} on the owners' test images.{group}{folds}",
         *filter(None, [ACCURACY.get(card.facts.objective)]),
         *(f"- {name}: {percent(value)}" for name, value in ranking.items()),
         table(("domain", *columns), [(text(name), *_cells(of_domain)) for name, of_domain in sorted(domains.items())]),

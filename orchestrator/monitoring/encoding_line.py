@@ -6,6 +6,7 @@ from dataclasses import dataclass
 
 from quorate.orchestrator.formatting import duration
 from quorate.schemas.events import AnsweredEvent, DescribedEvent
+from quorate.schemas.messages import Split
 from quorate.workers.data.encoding_progress import EncodingRate, Step
 
 TASK = "v0-encode-"
@@ -47,7 +48,7 @@ class EncodingLine:
         """Learn how many images the clients of each site have."""
         for client, split in described.clients.items():
             sites = [site for site in self._sites if f"{client}.".startswith(f"{site}.")]
-            self._total[max(sites, key=len, default=POOL)] += self._passes * sum(split.values())
+            self._total[max(sites, key=len, default=POOL)] += self._passes * Split.model_validate(split).images
 
     def after_step(self, step: Step) -> str:
         """The line after this process has encoded some images."""

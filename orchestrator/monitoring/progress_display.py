@@ -19,7 +19,7 @@ from quorate.schemas import events
 from quorate.schemas._site_classes import overview
 from quorate.schemas.evaluations import mean
 from quorate.schemas.experiment import Experiment
-from quorate.schemas.messages import ALL, OVERDUE
+from quorate.schemas.messages import ALL, OVERDUE, Split
 from quorate.schemas.run_records import Event
 from quorate.schemas.totals import Totals
 from quorate.workers.data.encoding_progress import REPORT_EVERY_S, EncodingRate, Step
@@ -172,7 +172,8 @@ class ProgressDisplay(LiveDisplay):
             self._print(f"asking {self._names(e.sites, 'sites')} what data they have, for at most {e.start_s:g} s")
 
     def _described(self, facts: events.DescribedEvent) -> None:
-        images = sum(sum(split.values()) for split in facts.clients.values())
+        splits = {client: Split.model_validate(split) for client, split in facts.clients.items()}
+        images = sum(split.images for split in splits.values())
         held_out = f"; held out: {', '.join(facts.held_out)}" if facts.held_out else ""
         self._print(
             f"{counted(len(facts.clients), 'client')} with {counted(images, 'image')}, "
@@ -183,8 +184,8 @@ class ProgressDisplay(LiveDisplay):
         if self.experiment.simulate and self.experiment.simulate.dropout:
             self._print("simulated: some clients do not answer, so some updates are lost on purpose")
         effects = {} if self.experiment.evaluate.all_images else {"train": "no training images, not asked"}
-        for part, effect in (effects | {"test": "no test images, accuracy unknown"}).items():
-            if without := sorted(c for c, split in facts.clients.items() if not split[part]):
+        for part, effect in (effects | {"tested": "no test images, accuracy unknown"}).items():
+            if without := sorted(c for c, split in splits.items() if not getattr(split, part)):
                 self._print(f"{effect}: {', '.join(without)}")
         for part, names in facts.unknown.items():
             self._print(f"simulate.{part} names unknown clients: {self._names(names)}")
@@ -223,7 +224,7 @@ class ProgressDisplay(LiveDisplay):
         """Print the accuracy of a version once all clients with test images have evaluated it."""
         evaluations = self.totals.evaluations
         accuracies = evaluations.accuracies[version]
-        tested = {client for client, split in evaluations.clients.items() if split["test"]}
+        tested = {client for client, split in evaluations.clients.items() if Split.model_validate(split).tested}
         if version in self.shown_accuracies or not tested or any(accuracies.get(client) is None for client in tested):
             return
         # Version 0 is a new adapter, which may be a little less accurate than CLIP without it.

@@ -7,6 +7,7 @@ them, write a function that returns a `Section`, and name it in `sections`.
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
+from quorate.orchestrator.formatting import listed
 from quorate.orchestrator.reports import _doubt, _sentences, _tables, _trust
 from quorate.orchestrator.reports._tables import Rows
 from quorate.schemas._trust import Trust
@@ -40,10 +41,16 @@ class Room:
 
 TERMINAL = Room()
 
+CROSS_VALIDATION = (
+    "The images are divided into five folds. Each fold is tested with a joint, an own and a personal model that have "
+    "learned from the other four, and whose settings were chosen without it. The delivered model has learned from all "
+    "five, so it tends to be a little more accurate than these figures. Held-out owners test the delivered model."
+)
+
 
 def sections(report: Report, room: Room = TERMINAL) -> list[Section]:
     """The sections that have something to say, in the order in which they are shown."""
-    made = (make(report, room) for make in (_distrust, _failures, _joining, _earlier, _reliability))
+    made = (make(report, room) for make in (_folds, _distrust, _failures, _joining, _earlier, _reliability))
     return [section for section in made if section.sentences or section.table or section.details]
 
 
@@ -52,6 +59,16 @@ def warnings(report: Report, most: int) -> Iterator[str]:
     yield from (f"warning: {warning}" for warning in report.warnings[:most])
     if len(report.warnings) > most:
         yield f"report.json has all {len(report.warnings)} warnings"
+
+
+def _folds(report: Report, room: Room) -> Section:
+    key, title = "folds", "Which model do the scores describe?"
+    if not report.cross_validated:
+        return Section(key, title)
+    sentences = ["the scores are cross-validated: the delivered model has also learned from the tested images"]
+    if others := [name for name in report.accuracy.final if name not in report.cross_validated]:
+        sentences.append(f"the delivered model itself was tested at {listed(others, _sentences.MOST_NAMED)}")
+    return Section(key, title, sentences, note=CROSS_VALIDATION)
 
 
 def _distrust(report: Report, room: Room) -> Section:

@@ -91,6 +91,8 @@ def details(record: SentRecord) -> Iterator[str]:
     if record.what == "description":
         for owner, parts in (content.get("clients", {}) | content.get("held_out", {})).items():
             yield f"{owner}: {parts['train']} training, {parts['val']} validation and {parts['test']} test images"
+            if in_folds := parts.get("cross_validated"):
+                yield f"{owner}: {in_folds} of the training images are in folds"
         yield f"classes: {', '.join(content['classes']) or 'none'}"
         if domains := sorted({name for names in content.get("domains", {}).values() for name in names}):
             yield f"domains: {', '.join(domains)}"

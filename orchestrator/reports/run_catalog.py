@@ -174,7 +174,7 @@ class RunCatalog:
 def _latest_accuracies(commits: Commits) -> list[float]:
     """Those of the clients at the latest version that all have evaluated, or as many as any."""
     last, found = commits.last(), dict[int, dict[str | None, float]]()
-    tested = {c for d in last.descriptions for c, split in d.clients.items() if split.test} if last else set()
+    tested = {c for d in last.descriptions for c, split in d.clients.items() if split.tested} if last else set()
     for key in list(commits.blobs.keys(keys.versions(commits.run)))[: -SEARCHED - 1 : -1]:
         for event in commits.events(commits.journal_of(key)):
             if event.event == "evaluated" and event.client in tested and "accuracy" in event.facts:

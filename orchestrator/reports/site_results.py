@@ -39,7 +39,9 @@ def own_scores(results: KeptResults) -> Iterator[dict[str, Any]]:
             if result.baselines:  # all four are then measured in the same way
                 scores = result.baselines.model_dump(include=set(SCORES))
             balanced = bool(result.baselines) and experiment.evaluate.score != "accuracy"
-            yield facts | {"owner": owner, "balanced": balanced} | scores
+            split = last.clients.get(owner)
+            in_folds = {"cross_validated": True} if split and split.cross_validated and not split.test else {}
+            yield facts | {"owner": owner, "balanced": balanced} | scores | in_folds
 
 
 def print_scores(rows: Sequence[dict[str, Any]], console: Console) -> None:
@@ -50,6 +52,8 @@ def print_scores(rows: Sequence[dict[str, Any]], console: Console) -> None:
     ]
     head = ("run", "owner", "version", "last", "zero-shot", "alone", "joint", "personal")
     title = "Results at this site: accuracy in % on its own test images"
+    if folded := dict.fromkeys(row["run"] for row in rows if row.get("cross_validated")):
+        title += f" (cross-validated for {', '.join(folded)})"
     if any(row["balanced"] for row in rows):
         title += f" (balanced for {', '.join(dict.fromkeys(row['run'] for row in rows if row['balanced']))})"
     print_lines(console, title, wrap=True)

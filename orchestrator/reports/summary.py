@@ -76,6 +76,7 @@ def scores_at(evaluations: Evaluations, version: int) -> dict[str, Any]:
     return {
         "version": version,
         "accuracy": evaluations.report(version),
+        "cross_validated": evaluations.cross_validated,
         "benefit": answers.benefit(),
         "not_compared": answers.why_not_compared(),
         "change": answers.change(),

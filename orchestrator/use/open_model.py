@@ -16,9 +16,10 @@ from quorate.orchestrator.use.result_lookup import find_result
 from quorate.schemas._reliability import ReportedDoubt
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.evaluations import Evaluations
-from quorate.workers.inference.adapter_file import Adapter, is_own, with_weights
-from quorate.workers.inference.classifier import Classifier, classifier
+from quorate.workers.inference.adapter_file import Adapter, is_own, shared_part, with_weights
+from quorate.workers.inference.classifier import Classifier, attached, classifier
 from quorate.workers.models._unavailable import WeightsUnavailable
+from quorate.workers.plugins import load
 
 
 @dataclass(frozen=True)
@@ -48,6 +49,13 @@ class Opened:
         facts = self.adapter.facts
         whose = "adapted" if facts.adaptations else facts.client or facts.group or self.wanted.group
         return f"{facts.run}@{facts.version}" + (f" ({whose})" if whose else "")
+
+    def without(self, fold: int) -> Classifier:
+        """The model of its cross-validated run that has not learned from this fold."""
+        facts, plugins = self.classifier.facts, self.wanted.plugins
+        method = load("quorate.workers.methods", facts.method, allowed=plugins)
+        shared = Adapter(facts.model_copy(update={"client": None}), method.without(shared_part(self.adapter), [fold]))
+        return attached(shared, self.classifier.features, plugins)
 
 
 @contextmanager

@@ -37,8 +37,11 @@ def learned_from(images: Images, record: SplitRecord) -> tuple[Mask, Mask]:
 class ScoringSplitter(Splitter):
     """For `evaluate.all_images`. Such a run learns nothing, so its record is that of the run that it starts from."""
 
-    def decide(self, images: Images, earlier: Sequence[SplitRecord] = ()) -> tuple[SplitRecord, SplitChanges | None]:
+    def decide(
+        self, images: Images, earlier: Sequence[SplitRecord] = (), namesake: SplitRecord | None = None
+    ) -> tuple[SplitRecord, SplitChanges | None]:
         """The earlier records as one, and how many images they keep out of the test."""
+        earlier = [*earlier, *filter(None, [namesake])]
         is_complete, keeps_groups = all(r.is_complete for r in earlier), any(r.keeps_groups for r in earlier)
         record = _Uses(*earlier).updated([], is_complete=is_complete, keeps_groups=keeps_groups)
         owners = self.owners(images, record)

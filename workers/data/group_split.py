@@ -5,7 +5,8 @@ that each class comes close to its shares. Here the shares are unequal, and they
 """
 
 from collections import Counter, defaultdict
-from collections.abc import Mapping, Sequence
+from collections.abc import Hashable, Mapping, Sequence
+from typing import Generic, TypeVar
 
 import numpy as np
 
@@ -23,6 +24,9 @@ PASSES = 4
 Stratum = tuple[str, int | None]
 """The images of an owner: those of one label, or all."""
 Sizes = Counter[Stratum]
+
+P = TypeVar("P", bound=Hashable)
+"""A part, or a fold."""
 
 
 def units_of(images: Images) -> list[str]:
@@ -49,7 +53,7 @@ def kept_together(
                 sizes[units[i]].update(((name, labels[i]), (name, None)))
                 places[units[i]].add(part)
     fixed = {} if images.groups else {unit: min(found) for unit, found in places.items() if len(found) == 1}
-    dealt = _deal(sizes, fixed, shares, generator) if len(fixed) < len(sizes) else {}
+    dealt = deal(sizes, fixed, shares, generator) if len(fixed) < len(sizes) else {}
     return {name: _moved(parts, [dealt.get(units[i]) for i in mine], shares) for name, (mine, parts) in clients.items()}
 
 
@@ -62,9 +66,9 @@ def _moved(parts: Parts, targets: Sequence[Part | None], movable: Mapping[Part, 
     return Parts(*(np.array(sorted(moved[part]), dtype=np.int64) for part in PARTS))
 
 
-def _deal(
-    sizes: Mapping[str, Sizes], fixed: Mapping[str, Part], shares: Mapping[Part, float], generator: np.random.Generator
-) -> dict[str, Part]:
+def deal(
+    sizes: Mapping[str, Sizes], fixed: Mapping[str, P], shares: Mapping[P, float], generator: np.random.Generator
+) -> dict[str, P]:
     """The part of each unit that is not fixed. Large units tend to come first, and small ones then even things out."""
     tally = _Tally(sizes, shares)
     for unit, part in fixed.items():
@@ -82,27 +86,27 @@ def _deal(
     return dealt
 
 
-class _Tally:
+class _Tally(Generic[P]):
     """How many images of each stratum the parts have so far."""
 
-    def __init__(self, sizes: Mapping[str, Sizes], shares: Mapping[Part, float]) -> None:
+    def __init__(self, sizes: Mapping[str, Sizes], shares: Mapping[P, float]) -> None:
         self._shares, self._total = shares, Sizes()
         for own in sizes.values():
             self._total.update(own)
         self.have = {part: Sizes() for part in shares}
 
-    def add(self, unit: Sizes, *, fills_gaps: bool) -> Part:
+    def add(self, unit: Sizes, *, fills_gaps: bool) -> P:
         """Add a unit to the part that suits it best, or first to one that must not be empty. Returns the part."""
         gaps = [part for part in self._shares if fills_gaps and self._fills_gap(unit, part)]
         best = gaps[0] if gaps else min(self._shares, key=lambda part: self._cost(unit, part))
         self.have[best].update(unit)
         return best
 
-    def _fills_gap(self, unit: Sizes, part: Part) -> bool:
+    def _fills_gap(self, unit: Sizes, part: P) -> bool:
         """An owner should train on each of its classes, and have some images in each part."""
         return any(not self.have[part][stratum] for stratum in unit if part == "train" or stratum[1] is None)
 
-    def _cost(self, unit: Sizes, part: Part) -> float:
+    def _cost(self, unit: Sizes, part: P) -> float:
         """Grows with what the unit would add to the chi-squared distance from the shares."""
         have, cost = self.have[part], 0.0
         for stratum, count in unit.items():  # `sum` rounds differently in different versions of Python

@@ -59,8 +59,9 @@ class Owner:
     def without(self, removed: Collection[int]) -> "Owner":
         """The same owner without some of its images."""
         left = np.setdiff1d(np.arange(len(self.images)), list(removed))
-        parts = (np.flatnonzero(np.isin(left, part)) for part in (self.parts.train, self.parts.val, self.parts.test))
-        return Owner(self.name, self.images.take(left), Parts(*parts))
+        parts = (self.parts.train, self.parts.val, self.parts.test, *self.parts.folds)
+        train, val, test, *folds = (np.flatnonzero(np.isin(left, part)) for part in parts)
+        return Owner(self.name, self.images.take(left), Parts(train, val, test, tuple(folds)))
 
 
 @dataclass(frozen=True)
@@ -82,7 +83,7 @@ class Owners:
     def _owners_per_group(self) -> dict[str, int]:
         """For each client that shares test groups with others, the most clients that test on one of its groups."""
         tested = {
-            name: {owner.images.groups[i] for i in owner.parts.test.tolist()}
+            name: {owner.images.groups[i] for i in owner.parts.tested.tolist()}
             for name, owner in self.clients.items()
             if owner.images.groups
         }

@@ -3,14 +3,17 @@
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
+from typing import Self
 
+import numpy as np
 from pydantic import ValidationError
 
 from quorate.infra.files import read_whole, write_whole
-from quorate.schemas.base import canonical
+from quorate.schemas.base import canonical, derive
 from quorate.schemas.errors import ConfigError
-from quorate.schemas.experiment import Data
+from quorate.schemas.experiment import Data, Experiment
 from quorate.schemas.splits import SplitChanges, SplitRecord
+from quorate.workers.data.fold_records import drawn_folds, with_folds, with_more_training
 from quorate.workers.data.image_contents import with_contents
 from quorate.workers.data.images import Images
 from quorate.workers.data.owners import Owners, owners_of
@@ -31,6 +34,8 @@ class Splitter:
 
     independent: no image affects the part of another, so no record does either.
     secret: a site's seed for such parts. With seeds of its choice, the orchestrator could solve the counts for names.
+    uses_all_labels: the run cross-validates, or with independent parts trains on the validation images too.
+    keeps_val: cross-validation leaves the validation images alone, because they certify an error rate.
     """
 
     data: Data
@@ -38,35 +43,68 @@ class Splitter:
     site: str | None = None
     independent: bool = False
     secret: int = field(default=0, repr=False)
+    uses_all_labels: bool = False
+    keeps_val: bool = False
 
-    def decide(self, images: Images, earlier: Sequence[SplitRecord] = ()) -> tuple[SplitRecord, SplitChanges | None]:
+    @classmethod
+    def of(cls, experiment: Experiment, data: Data, site: str | None = None) -> Self:
+        """The one that an experiment asks for."""
+        independent = bool(experiment.privacy and experiment.privacy.is_per_unit)
+        uses_all, keeps_val = experiment.use_all_labels, bool(experiment.evaluate.error_rate)
+        return cls(data, experiment.seed, site, independent, uses_all_labels=uses_all, keeps_val=keeps_val)
+
+    @property
+    def cross_validates(self) -> bool:
+        """Whether its records have folds."""
+        return self.uses_all_labels and not self.independent
+
+    def decide(
+        self, images: Images, earlier: Sequence[SplitRecord] = (), namesake: SplitRecord | None = None
+    ) -> tuple[SplitRecord, SplitChanges | None]:
         """The record of a run that begins, and what has changed since the earlier runs, if there are any.
 
         Copies stay in one part if the images come `with_copies`. Later tasks only need the record.
+        namesake: the record of a run with the same name, which may be this one. Images keep their parts and folds.
         """
-        images = with_contents(images)
+        images, before = with_contents(images), [*earlier, *filter(None, [namesake])]
         owners = self.owners(images, None)
-        return next_record(images, owners, earlier) if earlier else (first_record(images, owners), None)
+        record, changes = next_record(images, owners, before) if before else (first_record(images, owners), None)
+        if not self.cross_validates:
+            return record, changes
+        record = with_more_training(record, images, as_recorded(owners, record), keeps_val=self.keeps_val)
+        generator, kept = np.random.default_rng(derive(self.seed, "folds")), namesake.folds if namesake else ()
+        folds = drawn_folds(images, as_recorded(owners, record), earlier, kept, generator)
+        return record.model_copy(update={"folds": folds}), changes
 
     def guess(self, images: Images) -> SplitRecord:
         """Stands in for a missing record. It is right if that was a first run on exactly these images.
 
         Copies that this run would have had to move are left in several parts, so the next run tests on none of them.
         """
-        return self.decide(replace(images, names=(), copies=()))[0].model_copy(update={"is_complete": False})
+        record, _ = replace(self, uses_all_labels=False).decide(replace(images, names=(), copies=()))
+        return record.model_copy(update={"is_complete": False})
 
     def owners(self, images: Images, record: SplitRecord | None) -> Owners:
         """The owners in a run with this record. Runs of Quorate 0.3 have none."""
         if record is None:
-            return owners_of(
-                images, self.data, seed=self.seed, site=self.site, independent=self.independent, secret=self.secret
-            )
+            return self._drawn(images)
         images = recorded_images(with_contents(images), record)
         if images.groups and not record.keeps_groups:  # an earlier release made it, which could not read DICOM
             images = replace(images, is_pinned=True, groups=images.groups if any(images.groups) else ())
-        drawn = self.owners(images, None)
+        drawn = self._drawn(images)
         recorded = as_recorded(drawn, record)
-        return replace(recorded, clients=drawn.clients) if self.independent else recorded
+        if self.independent:
+            return replace(recorded, clients=drawn.clients)
+        return with_folds(recorded, record) if record.folds else recorded
+
+    def _drawn(self, images: Images) -> Owners:
+        owners = owners_of(
+            images, self.data, seed=self.seed, site=self.site, independent=self.independent, secret=self.secret
+        )
+        if not (self.independent and self.uses_all_labels):
+            return owners
+        clients = {name: replace(owner, parts=owner.parts.without_val()) for name, owner in owners.clients.items()}
+        return replace(owners, clients=clients)
 
 
 @dataclass(frozen=True)

@@ -52,7 +52,7 @@ class _Uses:
         self.keys: dict[Use, set[str]] = {use: set() for use in USES}
         for record in records:
             for use, text in record.keys.items():
-                self.keys[use].update(text[i : i + KEY_LENGTH] for i in range(0, len(text), KEY_LENGTH))
+                self.keys[use].update(key_set(text))
 
     def of(self, key: str) -> list[Use]:
         return [use for use in USES if key in self.keys[use]]
@@ -68,6 +68,11 @@ class _Uses:
         present = set[str]().union(*now.values())
         keys = {use: "".join(sorted(now[use] | (self.keys[use] - present))) for use in USES}
         return SplitRecord(keys=keys, is_complete=is_complete, keeps_groups=keeps_groups)
+
+
+def key_set(text: str) -> set[str]:
+    """The keys in a text of a record."""
+    return {text[i : i + KEY_LENGTH] for i in range(0, len(text), KEY_LENGTH)}
 
 
 def first_record(images: Images, owners: Owners) -> SplitRecord:
@@ -87,8 +92,9 @@ def next_record(images: Images, owners: Owners, earlier: Sequence[SplitRecord]) 
     known, listed = _Uses(*earlier), _all_images(images, owners)
     units = _units(listed)
     decided = _kept(listed, units, known)
-    strata = defaultdict(list)
-    for image in listed:
+    strata, had_folds = defaultdict(list), any(record.folds for record in earlier)
+    # After cross-validation all earlier images are for training. If they counted, no new image would be.
+    for image in (image for image in listed if not (had_folds and units[image.content] in decided)):
         strata[image.stratum].append(image)
     for stratum in strata.values():
         _deal(stratum, units, decided)

@@ -17,11 +17,34 @@ FIFTHS: tuple[Part, ...] = ("train", "train", "train", "val", "test")
 
 @dataclass(frozen=True)
 class Parts:
-    """Disjoint sorted indices. They cover all images of an owner, except the few that `permuted` drops."""
+    """Disjoint sorted indices. They cover all images of an owner, except the few that `permuted` drops.
+
+    folds: with cross-validation, the training images of each fold. Some training images may be in none.
+    """
 
     train: Indices
     val: Indices
     test: Indices
+    folds: tuple[Indices, ...] = ()
+
+    @property
+    def test_folds(self) -> tuple[Indices, ...]:
+        """The folds, unless they only choose the settings because there is a test part."""
+        return () if len(self.test) else self.folds
+
+    @property
+    def tested(self) -> Indices:
+        """The images that the scores are about, fold after fold."""
+        return np.concatenate([self.test, *self.test_folds])
+
+    def in_turn(self, val: int, test: int | None = None) -> "Parts":
+        """The split in which one fold validates, and another one or else the test part tests."""
+        tested = self.test if test is None else self.folds[test]
+        return Parts(np.setdiff1d(self.train, np.concatenate([self.folds[val], tested])), self.folds[val], tested)
+
+    def without_val(self) -> "Parts":
+        """The split that trains on the validation images too."""
+        return replace(self, train=np.union1d(self.train, self.val), val=self.val[:0])
 
 
 def stratified(labels: Indices, generator: np.random.Generator) -> Parts:

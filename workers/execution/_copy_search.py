@@ -108,14 +108,14 @@ class CopySearch:
         files = PathList(*(owner.images.paths for owner in owners)).strings
         if len(files) < NEIGHBOURS or not any(len(owner.parts.train) for owner in owners):
             return {}
-        images, tested = _labelled(owners)
-        queries = tested[evenly(len(tested), MOST_SEARCHED)]
-        found = near_copies(feature_points(torch.cat(list(self._embeddings(owners, until)))), images, queries)
+        turns = list(_labelled(owners))
+        points = feature_points(torch.cat(list(self._embeddings(owners, until))))
+        found = _nearest(points, turns)
         if contents := [content for owner in owners for content in owner.images.contents]:
             with suppress(OutOfTime):  # only a cache without the outlines needs long
-                by_pixels = near_copies(self._pixel_points(contents, files, until), images, queries, PURITY_OF_PIXELS)
+                by_pixels = _nearest(self._pixel_points(contents, files, until), turns, PURITY_OF_PIXELS)
                 found = torch.where(by_pixels < 0, found, by_pixels)
-        pairs = zip(queries.tolist(), found.tolist(), strict=True)
+        pairs = zip(torch.cat([queries for _, queries in turns]).tolist(), found.tolist(), strict=True)
         return {files[query]: None if copy < 0 else files[copy] for query, copy in pairs}
 
     def _embeddings(self, owners: Sequence[Owner], until: float) -> Iterator[torch.Tensor]:
@@ -165,28 +165,36 @@ def _batches(owners: Sequence[Owner]) -> Iterator[list[Owner]]:
 def _metrics(copies: Copies, owner: Owner, right: torch.Tensor) -> dict[str, float]:
     """What an owner reports of the search. right: for each of its test images, whether the model gets it right."""
     files = PathList(owner.images.paths).strings
-    tested = zip((files[i] for i in owner.parts.test.tolist()), right.tolist(), strict=True)
+    tested = zip((files[i] for i in owner.parts.tested.tolist()), right.tolist(), strict=True)
     searched = [(copies[file], is_right) for file, is_right in tested if file in copies]
     others = [is_right for copy, is_right in searched if copy is None]
     counts = {SEARCHED: float(len(searched)), FOUND: float(len(searched) - len(others))} if searched else {}
     return counts | ({ACCURACY_OF_OTHERS: sum(others) / len(others)} if others else {})
 
 
-def _labelled(owners: Sequence[Owner]) -> tuple[Labelled, torch.Tensor]:
-    """The images of all owners, and the positions of their test images."""
+def _nearest(points: torch.Tensor, turns: Sequence[tuple[Labelled, torch.Tensor]], purity: float = 1.0) -> torch.Tensor:
+    return torch.cat([near_copies(points, images, queries, purity) for images, queries in turns])
+
+
+def _labelled(owners: Sequence[Owner]) -> Iterator[tuple[Labelled, torch.Tensor]]:
+    """For the test part and for each test fold: the images of all owners, and the positions of those to search for."""
     labels = torch.from_numpy(np.concatenate([owner.images.labels for owner in owners]))
     domains = (domain for owner in owners for domain in owner.images.domains)
     numbers: dict[tuple[int, str], int] = {}
     kinds = torch.tensor(
         [numbers.setdefault(kind, len(numbers)) for kind in zip(labels.tolist(), domains, strict=True)]
     )
-    is_learned, is_tested = torch.zeros(2, len(labels), dtype=torch.bool)
+    is_learned, turns = torch.zeros(len(labels), dtype=torch.bool), torch.full_like(labels, -1)
     start = 0
     for owner in owners:
         is_learned[start + np.concatenate([owner.parts.train, owner.parts.val])] = True
-        is_tested[start + owner.parts.test] = True
+        for turn, part in enumerate((owner.parts.test, *owner.parts.test_folds)):
+            turns[start + part] = turn
         start += len(owner.images)
-    return Labelled(labels, kinds, is_learned), is_tested.nonzero()[:, 0]
+    tested = (turns >= 0).nonzero()[:, 0]
+    queries = tested[evenly(len(tested), MOST_SEARCHED)]
+    for turn in sorted({0, *turns[queries].tolist()}):
+        yield Labelled(labels, kinds, is_learned & (turns != turn)), queries[turns[queries] == turn]
 
 
 def _check_time(until: float) -> None:

@@ -27,7 +27,7 @@ def with_doubt(
 
 
 def _pooled(clients: Sequence[Evaluation], owners: Owners, experiment: Experiment) -> PooledDoubt:
-    val, test = [c.val for c in clients], [c.test for c in clients]
+    val, test = [c.kept.val for c in clients], [part for c in clients for part in c.uncalibrated]
     certifying = [c.val._take(certifying_places(c.owner, owners)) for c in clients if experiment.evaluate.error_rate]
     return PooledDoubt(
         validation=confidence(*_joined(val)),

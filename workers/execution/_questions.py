@@ -15,11 +15,11 @@ import torch
 from quorate.schemas._paired import Asked, Paired
 from quorate.schemas.messages import _MOST_VISITING, _OWN_MODEL, ClientResult, ClientSlot, Task
 from quorate.workers.execution import _own_models
-from quorate.workers.execution._pairing import paired
+from quorate.workers.execution.alone import Alone, compare
 from quorate.workers.execution.blob_client import BlobClient
-from quorate.workers.execution.evaluation import Evaluation, _fit_own, _right_by, _with_own, compare
+from quorate.workers.execution.evaluation import Evaluation
 from quorate.workers.execution.private_state import PrivateStore
-from quorate.workers.execution.resources import Resources, select
+from quorate.workers.execution.resources import Resources
 from quorate.workers.method import Examples, Method
 from quorate.workers.own_model import Head, OutOfTime
 from quorate.workers.personal_model import folder_name
@@ -32,7 +32,7 @@ class Questions:
 
     clients: those that train. visitors: by owner, the own models that are scored on the other owners' images: one
     fitted as the images are, and one with all classes counting the same. The first is better where owners have the same
-    mix of classes, and the second where they differ.
+    mix of classes, and the second where they differ. Each is a head for each turn, or one for all.
     """
 
     task: Task
@@ -43,7 +43,7 @@ class Questions:
     blobs: BlobClient
     clients: Mapping[str, Evaluation]
     results: dict[str, ClientResult]
-    visitors: dict[str, list[Head]] = field(default_factory=dict)
+    visitors: dict[str, list[list[Head]]] = field(default_factory=dict)
 
     def ask(self, most: int) -> None:
         """Ask a sample of at most so many clients. All make a personal model, and do that first, if they need one."""
@@ -65,16 +65,15 @@ class Questions:
         for slot in self._trained if self._may_share else ():
             if target := slot.outputs.get(_OWN_MODEL):
                 with suppress(OutOfTime):
-                    heads = [self._fit(slot.client, balanced=balanced) for balanced in (False, True)]
+                    alone, turn = self._alone(slot.client), self.clients[slot.client].kept
+                    heads = [alone.fit(turn, balanced=balanced).head for balanced in (False, True)]
                     self._update(slot.client, own_model=_own_models.send(heads, target, self.blobs))
 
     def _ask_first(self, slot: ClientSlot, *, travels: bool) -> None:
         """The question that `evaluate.score` names, with the baselines and the personal model."""
         client, cached = slot.client, self.method.traits.cached
         try:
-            found = compare(
-                self.clients[client], self._features(client), self.setting, cached=cached, until=self._until
-            )
+            found = compare(self._alone(client), cached=cached)
         except OutOfTime:
             self._note(client, "alone_overdue")
             return
@@ -82,25 +81,25 @@ class Questions:
         personal = self.private.write(self.task.run, apart, found.personal)
         self._update(client, baselines=found.baselines, personal_predictions=found.predictions, private=personal)
         self._answer(client, found.pairs)
-        if travels and found.head:
-            self.visitors[client] = [found.head]
+        if travels and found.heads:
+            self.visitors[client] = [found.heads]
 
     def _ask_second(self, client: str, *, travels: bool) -> None:
         """The other one of the first two questions. A balanced accuracy is a score per class."""
-        balanced, found = not self._is_balanced, self.clients[client]
+        balanced, alone = not self._is_balanced, self._alone(client)
         is_asked = self.results[client].baselines and self.setting.experiment.evaluate.per_class
         if not (is_asked or travels):
             return
         try:
-            head = self._fit(client, balanced=balanced)
+            heads = [alone.fit(turn, balanced=balanced).head for turn in alone.joint.tests]
         except OutOfTime:
             self._note(client, "alone_overdue")
             self.visitors.pop(client, None)  # one of its two models would be a weak baseline
             return
         if is_asked:
-            self._answer(client, _with_own(found, _right_by(head, self._test(client)), balanced=balanced))
+            self._answer(client, alone.answer(heads, balanced=balanced))
         if client in self.visitors:
-            self.visitors[client].insert(int(balanced), head)
+            self.visitors[client].insert(int(balanced), heads)
 
     def _ask_third(self, client: str) -> None:
         """The joint model against the mean of the other owners' models, on the images of this client."""
@@ -108,11 +107,10 @@ class Questions:
         if not self._has_shared_model:
             self._note(client, "no_shared_model")
         elif others:
-            test, val = self._test(client), select(self._features(client), found.owner.parts.val)
-            heads = [_best_on(val, both) for both in others]
-            right = torch.stack([_right_by(head, test) for head in heads]).double().mean(dim=0)
-            pair = paired(right, found.test.right, found.test.unit_numbers)
-            self._answer(client, {"other_owners": pair.model_copy(update={"models": len(heads)})})
+            alone = self._alone(client)
+            right = torch.stack([alone.scored(alone.best_of(both)).right for both in others]).double().mean(dim=0)
+            pair = found.paired(right, found.test.right)
+            self._answer(client, {"other_owners": pair.model_copy(update={"models": len(others)})})
 
     def _receive(self, host: str) -> None:
         """Download the models of other sites. host: any client here, whose features they must fit."""
@@ -121,17 +119,13 @@ class Questions:
         sent = {name: ref for name, ref in self.task.inputs.items() if name.startswith(f"{_OWN_MODEL}/")}
         for name in sorted(sent)[:_MOST_VISITING]:
             if heads := _own_models.receive(sent[name], classes, features.x.shape[1], self.blobs):
-                self.visitors[name.partition("/")[2]] = heads
+                self.visitors[name.partition("/")[2]] = [[head] for head in heads]
 
-    def _fit(self, client: str, *, balanced: bool) -> Head:
-        owner = self.clients[client].owner
-        return _fit_own(owner, self._features(client), self.setting, balanced=balanced, until=self._until).head
+    def _alone(self, client: str) -> Alone:
+        return Alone(self.clients[client], self._features(client), self.setting, self._until)
 
     def _features(self, client: str) -> Examples:
         return self.resources.examples(self.setting, self.clients[client].owner)[0]
-
-    def _test(self, client: str) -> Examples:
-        return select(self._features(client), self.clients[client].owner.parts.test)
 
     def _sample(self, slots: Sequence[ClientSlot], most: int) -> Sequence[ClientSlot]:
         return slots if len(slots) <= most else Random(self.task.seed).sample(slots, most)
@@ -167,8 +161,3 @@ class Questions:
     @property
     def _until(self) -> float:
         return math.inf if self.blobs.files else self.blobs.retry_until  # a run in one process has a virtual clock
-
-
-def _best_on(val: Examples, heads: Sequence[Head]) -> Head:
-    """The head that gets the most of these images right; the first one if none does better."""
-    return max(heads, key=lambda head: float(_right_by(head, val).sum())) if len(val) else heads[0]

@@ -20,7 +20,6 @@ from quorate.schemas.disclosure import DOUBT
 from quorate.schemas.errors import BlobCorrupt, BlobMissing, CodecError, ConfigError, DataError, Refused
 from quorate.schemas.messages import _EARLIER, ClientResult, ClientSlot, Task
 from quorate.schemas.privacy import Enrolment
-from quorate.workers.data.images import Indices
 from quorate.workers.data.lazy_images import images_used
 from quorate.workers.data.owners import Owner, Owners
 from quorate.workers.data.train_test_split import Parts
@@ -28,16 +27,16 @@ from quorate.workers.device import CPU
 from quorate.workers.execution._certifying import choosing_places
 from quorate.workers.execution._copy_search import CopySearch
 from quorate.workers.execution._doubt_sums import with_doubt
-from quorate.workers.execution._pairing import units_in_test
 from quorate.workers.execution._questions import Questions
 from quorate.workers.execution._ready import Ready, finite, result_of
 from quorate.workers.execution.blob_client import BlobClient
-from quorate.workers.execution.evaluation import Evaluation, Scored, pooled
+from quorate.workers.execution.evaluation import Evaluation, joined, pooled
 from quorate.workers.execution.failures import failure_code, is_timeout, public_message, redact_urls
 from quorate.workers.execution.private_state import PrivateStore
 from quorate.workers.execution.resources import Resources, concatenate, select
-from quorate.workers.inference._familiar import Distance, distance_of
-from quorate.workers.method import _FAMILIAR, Client, Examples, Method, Update
+from quorate.workers.execution.scorer import Scorer
+from quorate.workers.folds import fold_numbers
+from quorate.workers.method import Client, Examples, Method, Update
 from quorate.workers.methods._visitors import OnEmbedding, visitors_model
 from quorate.workers.pipeline import (
     Codec,
@@ -55,7 +54,7 @@ from quorate.workers.privacy.units import training_groups, training_hash
 from quorate.workers.readout import Cosine
 from quorate.workers.setting import Setting
 from quorate.workers.tensors import Tensors, generator, on_device, unpack
-from quorate.workers.training import logits_of, one_thread
+from quorate.workers.training import one_thread
 from quorate.workers.update_stack import Row, read_labels, write_stack
 
 BATCH, BATCH_OF = 64, {"cuda": 512}
@@ -194,6 +193,7 @@ class ClientTask:
             val=concatenate([select(examples, parts.val) for parts, examples, _ in owned]).to(self.device),
             private=on_device(of_method(private), self.device), group=self.task.group,
             groups=None if groups is None else groups.to(self.device),
+            folds=fold_numbers(owners[0].parts).to(self.device) if owners[0].parts.folds else None,
         )  # fmt: skip
         return Ready(slot, client, private, metrics, sum(encodes for *_, encodes in owned))
 
@@ -261,15 +261,17 @@ class ClientTask:
         examples, encodes = self._examples(owner)
         private, metrics = self._read_private(slot)
         own = on_device(of_method(private), self.device)
-        model = self._personal(own) if own else self._shared_model
+        scorer, tested = self._scorer, owner.parts.tested
+        model = scorer.model(own)
         if self.setting.statistics and slot.client in self._owners.held_out:
             model = visitors_model(self.method, self.setting, self.task.group, self.incoming)
         first = self._earlier_model if slot.client in self._owners.clients else None
         boxes: list[Any] = [box for box in (model, first) if hasattr(box, "queries")]  # black boxes
         queries = sum(box.queries for box in boxes)
-        test, val = (self._score(model, examples, part, self._distance) for part in (owner.parts.test, owner.parts.val))
-        test = replace(test, units=units_in_test(owner))
-        earlier = None if first is None else self._score(first, examples, owner.parts.test)
+        test, val = (scorer.scored(model, owner, examples, part) for part in (owner.parts.test, owner.parts.val))
+        turns = tuple(scorer.turns(owner, examples, test))
+        test = joined([turn.test for turn in turns[1:]]) or test
+        earlier = None if first is None else scorer.logits(first, examples, tested)
         if boxes:
             metrics["queries"] = float(sum(box.queries for box in boxes) - queries)
         if not self.resources.site and (sharing := self._owners._owners_per_group.get(slot.client)):
@@ -280,10 +282,10 @@ class ClientTask:
             features, more = self.resources.examples(self.setting, owner)
             encodes += more
             zero_shot = OnEmbedding(Cosine(self.setting.texts, self.setting.scale), self.setting.dim)
-            before = self._score(zero_shot, features, owner.parts.test)
+            before = scorer.logits(zero_shot, features, tested)
         train = examples.y[torch.from_numpy(owner.parts.train)]
         choosing = choosing_places(owner, self._owners, self.setting.experiment)
-        found = Evaluation(owner, train, val, test, before, earlier, choosing)
+        found = Evaluation(owner, train, val, test, before, earlier, choosing, turns)
         counted = self.setting.experiment.evaluate.per_class
         result = ClientResult(
             client=slot.client, metrics=finite(found.metrics()) | metrics, encodes=encodes, comparisons=found.change(),
@@ -291,12 +293,6 @@ class ClientTask:
             zero_shot_predictions=before.predictions if counted and before else None,
         )  # fmt: skip
         return result, found
-
-    @one_thread()
-    def _score(self, model: nn.Module, examples: Examples, part: Indices, distance: Distance | None = None) -> Scored:
-        chosen = select(examples, part)
-        distances = distance(chosen.x) if distance else None
-        return Scored(logits_of(model, chosen.to(self.device)).cpu(), chosen.y, _distances=distances)
 
     def _compare(self, clients: dict[str, Evaluation], results: dict[str, ClientResult]) -> None:
         """Add to the results what the verdict needs, and the personal models."""
@@ -360,15 +356,8 @@ class ClientTask:
         return {}
 
     @cached_property
-    def _shared_model(self) -> nn.Module:
-        """The model of all clients without private state, built once even for ten thousand of them."""
-        return self._personal({})
-
-    @cached_property
-    def _distance(self) -> Distance | None:
-        """From the training images, if the model has their outline. It is on the CPU."""
-        outline = {name: t.cpu() for name, t in self.incoming.items() if name.startswith(_FAMILIAR)}
-        return distance_of(outline, (self.setting.dim, *self.setting.statistics))
+    def _scorer(self) -> Scorer:
+        return Scorer(self.method, self.setting, self.task.group, self.incoming)
 
     @cached_property
     def _earlier_model(self) -> nn.Module | None:
@@ -377,9 +366,6 @@ class ClientTask:
             return None
         tensors = on_device(unpack(self.blobs.get(self.task.inputs[_EARLIER])), self.device)
         return self.method.personal(self.setting, self.task.group, tensors, {})
-
-    def _personal(self, private: Tensors) -> nn.Module:
-        return self.method.personal(self.setting, self.task.group, self.incoming, private)
 
     def _read_private(self, slot: ClientSlot) -> tuple[Tensors, dict[str, float]]:
         """A client's private state, and a metric if it is lost: the client then starts again without it."""

@@ -18,6 +18,8 @@ from quorate.workers.data.owners import Owners, read_images
 from quorate.workers.data.run_split import SiteRecords, Splitter, as_in_0_3
 from quorate.workers.data.train_test_overlap import find_overlap, find_shared_groups
 from quorate.workers.execution.site import Site, site_secret
+from quorate.workers.governance.approvals import as_agreed
+from quorate.workers.governance.kept_results import KeptResults
 from quorate.workers.privacy.units import check_units
 
 log = structlog.get_logger()
@@ -40,7 +42,8 @@ class RunData:
             raise Refused("privacy per image or group does not cover an earlier split", hint="leave out start_from")
         secret = int.from_bytes(site_secret(site.data.private)) if site and independent else 0
         splitter = ScoringSplitter if setting.experiment.evaluate.all_images else Splitter
-        self._splitter = splitter(data, setting.experiment.seed, site.name if site else None, independent, secret)
+        agreed = as_agreed(setting.experiment, site.data) if site else setting.experiment
+        self._splitter = replace(splitter.of(agreed, data, site.name if site else None), secret=secret)
         self._records = SiteRecords(site.data.private) if site else None
         self._lists = ImageListCache(cache / "listings")
         self.key = self._key(f"{run} per {privacy.unit}" if privacy and independent else run, setting.experiment.seed)
@@ -69,7 +72,7 @@ class RunData:
     def owners(self) -> tuple[Owners, ImageTracker]:
         """The owners as they were when the run began, and what finds their images now."""
         record = self._records.read(self._run) if self._records else self._setting.split
-        if self._records and record is None and self._setting.earlier:
+        if self._records and record is None and (self._setting.earlier or self._splitter.cross_validates):
             hint = "give all workers of the site the same folder `private`"
             raise ConfigError(f"this worker lacks the record of the split of run {self._run}", hint=hint)
         images = self._listed(refresh=False)
@@ -82,19 +85,25 @@ class RunData:
         self, records: SiteRecords, record: SplitRecord, images: Images, earlier: list[SplitRecord]
     ) -> SplitRecord:
         """Write the record at a site, and return it. A site knows runs only by name, so it holds for namesakes too."""
-        namesake = records.read(self._run)
+        namesake = self._namesake(records)
         if namesake and namesake != record:
             pinned, _ = self._splitter.decide(replace(images, copies=(), is_pinned=True), earlier)
             is_resumed = namesake == pinned  # the run began before copies and groups were kept together
-            record = namesake if is_resumed else self._splitter.decide(images, [*earlier, namesake])[0]
+            record = namesake if is_resumed else self._splitter.decide(images, earlier, namesake)[0]
         try:
             records.write(self._run, record)
         except OSError as e:
-            if earlier or namesake:
+            if earlier or namesake or record.folds:
                 hint = "let the worker write to the folder `private` of site.yaml"
                 raise ConfigError(f"cannot record the split: {e.strerror}", hint=hint) from None
             log.warning("cannot record the split, so later runs cannot keep it", error=str(e))
         return record
+
+    def _namesake(self, records: SiteRecords) -> SplitRecord | None:
+        """The record under this run's name, unless the run has given up cross-validation before it began."""
+        found = records.read(self._run)
+        has_given_up = found and found.folds and not self._splitter.cross_validates
+        return None if has_given_up and not KeptResults(records.private).versions(self._run) else found
 
     def _record_of(self, earlier: EarlierRun) -> SplitRecord:
         if record := self._records.read(earlier.run) if self._records else earlier.split:

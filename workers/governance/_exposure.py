@@ -35,6 +35,7 @@ def of_policy(policy: Policy, counts: Collection[int]) -> Iterator[str]:
         yield "this site's policy does not allow logistic, but no method hides its images without privacy"
     else:
         yield from of_sums(counts)
+        yield from of_folds(policy)
 
 
 def of_sums(counts: Collection[int]) -> Iterator[str]:
@@ -44,6 +45,18 @@ def of_sums(counts: Collection[int]) -> Iterator[str]:
         yield f"{who} has {min(counts):,} training image{'s' * (min(counts) != 1)}; {_trial(min(counts))}"
     yield "masks do not prevent that: they only add the images of other sites to the sum"
     yield "privacy per image or patient prevents it as far as its epsilon goes; `policy: {epsilon: 3}` demands that"
+
+
+def of_folds(policy: Policy) -> Iterator[str]:
+    """What changes in a run with `use_all_labels`."""
+    if not policy.allows_folds:
+        yield "this site keeps its validation and test images out of the sums, also in a run with use_all_labels"
+        return
+    yield (
+        "with use_all_labels, all images enter the sums, test images too, and the sums of each fifth can be worked "
+        "out; they show as much as those of a site with a fifth of the images. `policy: {cross_validation: false}` "
+        "prevents that"
+    )
 
 
 def _trial(count: int) -> str:

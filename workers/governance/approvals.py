@@ -9,7 +9,7 @@ from pydantic import ValidationError
 from quorate.infra.files import move_once, read_whole, store_errors, write_whole
 from quorate.schemas.base import canonical, digest
 from quorate.schemas.errors import ConfigError
-from quorate.schemas.experiment import Experiment
+from quorate.schemas.experiment import Experiment, SiteData
 from quorate.schemas.site_records import ApprovalRequest
 
 SHOWN = 12
@@ -28,6 +28,15 @@ def experiment_hash(experiment: Experiment) -> str:
     return digest(canonical(terms_of(experiment)))
 
 
+def as_agreed(experiment: Experiment, site: SiteData) -> Experiment:
+    """The experiment without `use_all_labels`, if the site's policy or its owner's approval does not cover that."""
+    if not experiment.use_all_labels:
+        return experiment
+    is_allowed = site.policy.allows_folds or experiment.privacy is not None
+    is_approved = not site.policy.approve or Approvals(site.private).is_approved(experiment_hash(experiment))
+    return experiment.with_all_labels(is_allowed and is_approved)
+
+
 class Approvals:
     """A file for each experiment that was asked for, and an empty one beside it if it is approved."""
 
@@ -37,6 +46,10 @@ class Approvals:
     def is_approved(self, sha256: str) -> bool:
         """Whether the owner has approved the experiment with this hash."""
         return self._mark(sha256).exists()
+
+    def covers(self, experiment: Experiment) -> bool:
+        """Whether the owner has approved the experiment with `use_all_labels` or without. See `as_agreed`."""
+        return any(self.is_approved(experiment_hash(experiment.with_all_labels(uses))) for uses in (False, True))
 
     def request(self, run: str, experiment: Experiment) -> None:
         """Put an experiment on the list, unless it is there. Raises StoreError."""

@@ -18,7 +18,7 @@ from quorate.schemas.experiment import Experiment, SiteData
 from quorate.schemas.messages import Header, Task
 from quorate.schemas.site_records import Sent, SentRecord
 from quorate.workers.governance import refusals
-from quorate.workers.governance.approvals import SHOWN, Approvals, experiment_hash
+from quorate.workers.governance.approvals import SHOWN, Approvals, as_agreed, experiment_hash
 from quorate.workers.governance.ledger import Ledger
 from quorate.workers.governance.withheld_scores import Message, allowed_message
 
@@ -58,7 +58,7 @@ class Gate:
         self._facts |= {"method": experiment.method.name[:256], "experiment": sha256}
         refusals.raise_first(refusals.of_task(self.site, task, experiment))
         self._check_budget(experiment)
-        if self.site.policy.approve and not self._approvals.is_approved(sha256):
+        if self.site.policy.approve and not self._approvals.covers(experiment):
             self._approvals.request(task.run, experiment)
             message = f"the owner has not approved experiment {sha256[:SHOWN]} yet"
             raise ApprovalPending(message, hint=f"at the site: quorate approve {sha256[:SHOWN]}")
@@ -66,7 +66,10 @@ class Gate:
 
     def admit_owners(self, owners: Iterable["Owner"], training: Iterable[str]) -> None:
         """Check the owners that the task is about. training: the names of those that will train. Raises Refused."""
+        owners = list(owners)
         refusals.raise_first(refusals.of_clients(self.site, training))
+        if any(owner.parts.folds for owner in owners) and not as_agreed(self._experiment, self.site).use_all_labels:
+            raise Refused("this site no longer allows cross-validation", hint="start a new run")
         privacy = self._experiment.privacy  # with noise per unit, only a refusal would show that a class is small
         is_hidden = bool(self._experiment.secure_aggregation or (privacy and privacy.is_per_unit))
         refusals.raise_first(refusals.of_counts(self.site.policy, owners, masked=is_hidden))

@@ -8,6 +8,9 @@ A feature may have several parts. Each part then has its own row, head and targe
 parts. The fixed point is still the regression on the whole feature, but the server needs Z^T Z only within each part.
 With seven parts that is a seventh of the bytes, and a fiftieth of the work to solve. Boyd et al. call this splitting
 across features (Distributed Optimization and Statistical Learning via ADMM, section 8.3).
+
+With cross-validation, all models of `workers.folds` share Z^T Z. An image that a model leaves out has no loss there, so
+its targets only follow that model's logits, and its label has no effect.
 """
 
 from collections.abc import Iterator, Sequence
@@ -18,6 +21,7 @@ from itertools import product
 import torch
 from torch.nn import functional
 
+from quorate.workers.folds import learns, votes
 from quorate.workers.method import Examples
 from quorate.workers.tensors import Tensors
 
@@ -92,10 +96,13 @@ class Regression:
             self._systems.append((penalty.rho, start @ pull, torch.linalg.lu_factor_ex(matrix)))
 
     def heads(self, products: torch.Tensor, priors: Sequence[float]) -> torch.Tensor:
-        """The W of each pair of a penalty and a prior, from its Z^T T. Both are (K, C, D + 1)."""
+        """The W of each pair of a penalty and a prior, from its Z^T T.
+
+        Both are (K * M, C, D + 1), with the M models of each class next to each other.
+        """
         heads, weights = [], torch.tensor(priors, dtype=torch.float64)
         for (rho, pulled, factors), some in zip(self._systems, torch.split(products, len(priors), 1), strict=True):
-            wanted = rho * some + weights[:, None] * pulled[:, None]
+            wanted = rho * some + weights[:, None] * pulled.repeat_interleave(len(some) // len(pulled), dim=0)[:, None]
             heads.append(
                 torch.linalg.lu_solve(factors.LU, factors.pivots, wanted.flatten(0, 1).T).T.reshape(wanted.shape)
             )
@@ -108,6 +115,7 @@ class Solver:
 
     widths: of these parts. The first is the embedding; the others are standardised. prefix: of its tensors' names.
     regressions: the last ones that it made, which only save time. The moments change only when a new client counts.
+    models: how often it trains all candidates, which then follow each other model by model (see `workers.folds`).
     """
 
     penalties: tuple[Penalty, ...]
@@ -115,11 +123,17 @@ class Solver:
     widths: tuple[int, ...]
     prefix: str = ""
     regressions: dict[str, Regression] = field(default_factory=dict, compare=False)
+    models: int = 1
 
     @property
     def grid(self) -> list[tuple[Penalty, float]]:
-        """The penalty and the prior of each candidate."""
+        """The penalty and the prior of each candidate of one model."""
         return list(product(self.penalties, self.priors))
+
+    @property
+    def count(self) -> int:
+        """The candidates of all models."""
+        return self.models * len(self.grid)
 
     @property
     def scores(self) -> str:
@@ -132,36 +146,45 @@ class Solver:
 
     def shapes(self, classes: int) -> list[tuple[int, int, int]]:
         """Of each part's heads and products."""
-        return [(classes, len(self.grid), width + 1) for width in self.widths]
+        return [(classes, self.count, width + 1) for width in self.widths]
 
     def first_heads(self, start: Parts) -> Parts:
         """The candidates of version 0: each is its prior. start: the heads (K, D + 1) of which priors are multiples."""
-        return [torch.stack([prior * head for _, prior in self.grid], dim=1) for head in start]
+        return [torch.stack([prior * head for _, prior in self.grid * self.models], dim=1) for head in start]
 
     def advance(
-        self, heads: Parts, examples: Examples, places: torch.Tensor, weights: torch.Tensor, kept: Tensors
-    ) -> tuple[Tensors, Tensors]:
+        self, heads: Parts, examples: Examples, places: torch.Tensor, weights: torch.Tensor, kept: Tensors,
+        *, folds: torch.Tensor | None = None,
+    ) -> tuple[Tensors, Tensors]:  # fmt: skip
         """Move the targets of some images one step. Returns the change of the products, and all targets.
 
         places: of these images among the targets. weights: of each class in the loss. kept: the targets so far, if any.
+        folds: of the images that have targets. Without them, all models learn from all images.
         """
         names, (classes, count, _) = self.names(TARGETS), heads[0].shape
         old = [kept[name] if kept else heads[0].new_zeros(len(examples), count, classes) for name in names]
         new, changes = [t.clone() for t in old], [torch.zeros_like(head, dtype=torch.float64) for head in heads]
         for (rows, y), some in zip(chunks(examples, self.widths), torch.split(places, CHUNK), strict=True):
             before, logits = torch.stack([t[some] for t in old]), _logits(rows, heads)
-            after = self._step(before if kept else logits, logits, y, weights)
+            after = self._step(before if kept else logits, logits, y, weights, None if folds is None else folds[some])
             for part, z in enumerate(rows):
                 changes[part] += torch.einsum("nck,nd->kcd", after[part].double() - before[part].double(), z.double())
                 new[part].index_copy_(0, some, after[part])
         sent = dict(zip(self.names(PRODUCTS), (change.float().contiguous() for change in changes), strict=True))
         return sent, dict(zip(names, new, strict=True))
 
-    def brier_scores(self, heads: Parts, examples: Examples, weights: torch.Tensor) -> torch.Tensor:
-        """For each candidate, the weighted sum of the squared errors of its probabilities."""
+    def brier_scores(
+        self, heads: Parts, examples: Examples, weights: torch.Tensor, folds: torch.Tensor | None = None
+    ) -> torch.Tensor:
+        """For each candidate, the weighted sum of the squared errors of its probabilities.
+
+        With the folds of the images, the sums are for each choice of `folds.votes` in place of each model.
+        """
         logits = torch.cat([_logits(rows, heads).mean(dim=0) for rows, _ in chunks(examples, self.widths)])
-        errors = logits.softmax(dim=2) - functional.one_hot(examples.y, len(weights))[:, None]
-        return weights[examples.y] @ errors.square().sum(dim=2)
+        errors = (logits.softmax(dim=2) - functional.one_hot(examples.y, len(weights))[:, None]).square().sum(dim=2)
+        if folds is not None:
+            errors = (votes(folds) @ errors.view(len(folds), self.models, len(self.grid))).flatten(1)
+        return weights[examples.y] @ errors
 
     def fit(self, grams: Parts, sums: Tensors, start: Parts) -> Parts:
         """The candidates that fit the targets best. grams: Z^T Z of each part. start: as for `first_heads`."""
@@ -171,21 +194,26 @@ class Solver:
             if not (known and torch.equal(known.gram, grams[part]) and torch.equal(known.start, start[part])):
                 known = Regression(grams[part], start[part], self.penalties, standardised=part > 0)
                 self.regressions[name] = known
-            heads.append(known.heads(sums[name], self.priors).float())
+            products = sums[name].reshape(-1, len(self.grid), len(grams[part]))
+            heads.append(known.heads(products, self.priors).float().reshape(sums[name].shape))
         return heads
 
     def _step(
-        self, targets: torch.Tensor, logits: torch.Tensor, y: torch.Tensor, weights: torch.Tensor
-    ) -> torch.Tensor:
+        self, targets: torch.Tensor, logits: torch.Tensor, y: torch.Tensor, weights: torch.Tensor,
+        folds: torch.Tensor | None,
+    ) -> torch.Tensor:  # fmt: skip
         """The next targets (parts, N, C, K). logits: what the server has made of the present ones.
 
         The loss sees only the mean over the parts, so its proximal step moves all parts by the same amount.
         """
-        sizes = weights[y, None, None] / logits.new_tensor([[penalty.rho] for penalty, _ in self.grid])
+        sizes = weights[y, None, None] / logits.new_tensor([[penalty.rho] for penalty, _ in self.grid * self.models])
         labels = functional.one_hot(y, len(weights))[:, None]
         reflected = 2 * logits - targets
         mean = reflected.mean(dim=0)
-        return targets + RELAXATION * (reflected - mean + proximal_logits(mean, labels, sizes) - logits)
+        moved = proximal_logits(mean, labels, sizes)
+        if folds is not None:
+            moved = torch.where(learns(folds).repeat_interleave(len(self.grid), dim=1)[:, :, None], moved, mean)
+        return targets + RELAXATION * (reflected - mean + moved - logits)
 
 
 def proximal_logits(logits: torch.Tensor, labels: torch.Tensor, sizes: torch.Tensor) -> torch.Tensor:

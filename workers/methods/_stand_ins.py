@@ -98,7 +98,7 @@ def cautious(sums: Tensors, solver: _admm.Solver) -> Tensors:
     if LABELS not in sums or GUESSED_MEANS not in sums:
         return sums
     strongest = max((penalty.plain, prior) for penalty, prior in solver.grid)
-    is_other = torch.tensor([(penalty.plain, prior) != strongest for penalty, prior in solver.grid])
+    is_other = torch.tensor([(penalty.plain, prior) != strongest for penalty, prior in solver.grid * solver.models])
     return sums | {solver.scores: sums[solver.scores].masked_fill(is_other, torch.inf)}
 
 

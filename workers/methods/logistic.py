@@ -4,6 +4,8 @@ Steps belong to images, so it does not matter who owns which. The targets of a c
 
 With `model.inner_blocks` a second solver works on the embedding and the statistics together. The head on the embedding
 is trained all the same: it serves sites that took no part, and the owners too if it validates better.
+
+With `use_all_labels` each solver also trains the models of cross-validation (see `workers.folds`).
 """
 
 from collections.abc import Mapping, Sequence
@@ -19,7 +21,7 @@ from torch.nn import functional
 
 from quorate.schemas.base import Frozen
 from quorate.schemas.messages import ALL
-from quorate.workers.adapters.linear import LinearHead
+from quorate.workers.folds import MODELS, NO_FOLD, OUTSIDE_THE_OUTLINE, VALIDATION, models_without
 from quorate.workers.inference._familiar import first_outline, outline
 from quorate.workers.method import _FAMILIAR, INNER, SOLVER, Client, Examples, Method, State, Traits, Update, added
 from quorate.workers.methods import _admm, _class_means, _stand_ins
@@ -36,19 +38,33 @@ from quorate.workers.methods._admm import (  # noqa: F401  earlier releases had 
     Penalty,
     proximal_logits,
 )
+from quorate.workers.methods._candidates import (
+    FOLD_CHOICES,
+    NONE,
+    Chosen,
+    HeadWithCandidates,
+    HeadWithStatistics,
+    candidates,
+    choices,
+    with_head,
+)
 from quorate.workers.methods._moments import symmetric
 from quorate.workers.setting import Setting
-from quorate.workers.tensors import Tensors
+from quorate.workers.tensors import Tensors, below
 from quorate.workers.training import accuracy
 
 GRAM, COUNTS = "gram", "counts"
 """The sums that are sent once: the upper triangle of the embedding's Z^T Z, and the images per class."""
 _INNER_GRAM = INNER + GRAM
 """Also sent once: such a triangle for each vector of statistics."""
+UNSEEN = "unseen."
+"""With cross-validation, the names of the same triangles for the images outside the outline begin with this."""
 START = "start"
 """The server tensor of each part with its head of version 0, which is the prior."""
 MARKS = "marks"
 """A private tensor, beside TARGETS and SCORES: for each image a few numbers to recognise it by."""
+FOLD_OF = "folds"
+"""A private tensor: the fold of each of these images."""
 
 MARK_LENGTH, MARK_TOLERANCE = 32, 0.02
 """Machines round features differently, so an image is recognised by the direction of its feature's first numbers."""
@@ -56,45 +72,6 @@ MARK_LENGTH, MARK_TOLERANCE = 32, 0.02
 MAX_SUM = 1e12
 
 log = structlog.get_logger()
-
-
-class HeadWithCandidates(LinearHead):
-    """The chosen head, and under `solver` what only training needs.
-
-    candidates: (K, C, D + 1), heads with the bias last, in units of the logits. chosen: both penalties and the prior of
-    the head. class_weights: (K,), of an image in the loss. logit_scale: the backbone's, for the server.
-    """
-
-    def __init__(self, texts: torch.Tensor, scale: float, count: int) -> None:
-        super().__init__(texts, scale)
-        self.solver = nn.Module()
-        self.solver.register_buffer("candidates", torch.zeros(len(texts), count, texts.shape[1] + 1))
-        self.solver.register_buffer("chosen", torch.zeros(3))
-        self.solver.register_buffer("class_weights", torch.ones(len(texts)))
-        self.solver.register_buffer("logit_scale", torch.tensor([scale]))
-
-
-class _HeadWithStatistics(HeadWithCandidates):
-    """The head on the embedding, plus under `inner_blocks` what the owners' model adds to it with the whole feature.
-
-    solver.inner_blocks: the candidates of each part, and as `chosen` the penalty and the prior of the owners' model, or
-    zeros if the head on the embedding validates better.
-    """
-
-    def __init__(self, texts: torch.Tensor, scale: float, count: int, inner: _admm.Solver) -> None:
-        super().__init__(texts, scale, count)
-        self.inner_blocks = nn.Module()
-        self.inner_blocks.register_buffer("weight", torch.zeros(len(texts), sum(inner.widths)))
-        self.inner_blocks.register_buffer("bias", torch.zeros(len(texts)))
-        self.solver.inner_blocks = nn.ModuleList(nn.Module() for _ in inner.widths)
-        self.solver.inner_blocks.register_buffer("chosen", torch.zeros(2))
-        for part, shape in zip(self.solver.inner_blocks, inner.shapes(len(texts)), strict=True):
-            part.register_buffer(_admm.CANDIDATES, torch.zeros(shape))
-
-    def forward(self, x: torch.Tensor) -> torch.Tensor:
-        """The embedding and the statistics, each of length 1 -> logits (B, K)."""
-        more = functional.linear(x, self.inner_blocks.get_buffer("weight"), self.inner_blocks.get_buffer("bias"))
-        return super().forward(x[:, : self.weight.shape[1]]) + self.scale * more
 
 
 class Logistic(Method):
@@ -120,7 +97,8 @@ class Logistic(Method):
         "each candidate: a weighted sum of the features per class, and one validation score. Somebody who has an image "
         "can tell from these sums whether it was trained on, and read its label. That is certain in a sum of a few "
         "hundred images. With more images it fades, but does not end, and with `model.inner_blocks` it fades more "
-        "slowly. The sums also show about the mean feature of each class. With `secure_aggregation` the orchestrator "
+        "slowly. The sums also show about the mean feature of each class. With `use_all_labels` they are six times "
+        "as many, and show the same for each fifth of the images. With `secure_aggregation` the orchestrator "
         "sees the same, but only in sums over several clients. Privacy per image or group limits it. Down: the "
         "candidates."
     )
@@ -133,8 +111,8 @@ class Logistic(Method):
         "the penalty pulls the head towards a multiple of zero-shot, and validation chooses both",
     )
     traits = Traits(
-        lossy=False, discounted=False, aggregates=False, incremental=True, once=(GRAM, COUNTS, _INNER_GRAM),
-        inner_blocks=True,
+        lossy=False, discounted=False, aggregates=False, incremental=True, inner_blocks=True, cross_validates=True,
+        once=(GRAM, COUNTS, _INNER_GRAM, UNSEEN + GRAM, UNSEEN + _INNER_GRAM),
     )  # fmt: skip
     per_unit = "clipped_logistic"
     _has_outline = True
@@ -173,10 +151,11 @@ class Logistic(Method):
 
     def build(self, setting: Setting, group: str, generator: torch.Generator) -> nn.Module:
         """The head, which starts as zero-shot."""
-        if not setting.statistics:
-            return HeadWithCandidates(setting.texts, setting.scale, len(self.grid))
-        _, inner = self._solvers((setting.dim, *setting.statistics))
-        return _HeadWithStatistics(setting.texts, setting.scale, len(self.grid), inner)
+        has_folds = setting.experiment.use_all_labels
+        first, *inner = self._solvers((setting.dim, *setting.statistics), MODELS if has_folds else 1)
+        if not inner:
+            return HeadWithCandidates(setting.texts, setting.scale, first.count, has_folds=has_folds)
+        return HeadWithStatistics(setting.texts, setting.scale, first.count, *inner)
 
     def init(self, setting: Setting) -> State:
         """Version 0, with room for the outline of the training images."""
@@ -186,31 +165,44 @@ class Logistic(Method):
 
     def restore(self, setting: Setting, group: str, tensors: Tensors) -> nn.Module:
         """The head, which does not need the outline."""
+        setting = replace(setting, experiment=setting.experiment.with_all_labels(FOLD_CHOICES in tensors))
         return super().restore(setting, group, {n: t for n, t in tensors.items() if not n.startswith(_FAMILIAR)})
+
+    def without(self, model: Tensors, folds: Sequence[int]) -> Tensors:
+        """The mean of the models that leave out these folds. Version 0 has learned from none."""
+        chosen = Chosen(*map(int, model[FOLD_CHOICES][folds[0]].tolist()))
+        if chosen.embedding == NONE:
+            return model
+        return with_head(self._solvers_of(model), model, chosen, models_without(folds))
 
     def form(self, model: Tensors) -> Tensors:
         """The sums."""
-        classes, widths = len(model["weight"]), _widths(model)
-        first, *others = ((width + 1) * (width + 2) // 2 for width in widths)
-        shapes: dict[str, tuple[int, ...]] = {GRAM: (first,), COUNTS: (classes,)}
+        classes = len(model["weight"])
+        first, *others = ((width + 1) * (width + 2) // 2 for width in _widths(model))
+        grams: dict[str, tuple[int, ...]] = {GRAM: (first,)}
         if others:
-            shapes[_INNER_GRAM] = (len(others), others[0])
-        for solver in self._solvers(widths):
+            grams[_INNER_GRAM] = (len(others), others[0])
+        shapes = {GRAM: grams[GRAM], COUNTS: (classes,)} | grams
+        if FOLD_CHOICES in model:
+            shapes |= {UNSEEN + name: shape for name, shape in grams.items()}
+        for solver in self._solvers_of(model):
             shapes |= dict(zip(solver.names(PRODUCTS), solver.shapes(classes), strict=True))
-            shapes[solver.scores] = (len(solver.grid),)
+            shapes[solver.scores] = (solver.count,)
         return {name: torch.empty(shape, device="meta") for name, shape in shapes.items()}
 
     def train(self, client: Client) -> Update:
         """Move the targets one step, score the candidates, and send how the client's sums have changed."""
         model, weights = client.incoming, client.incoming["solver.class_weights"]
         places, examples = _recognised(client.private.get(MARKS), client.train)
-        sent = {} if client.private else _moments(examples, len(weights), _widths(model))
-        private = dict(client.private) or {MARKS: _marks(examples)}
-        for solver in self._solvers(_widths(model)):
-            heads = _candidates(solver, model) if client.base else solver.first_heads(_start(solver, model))
-            products, targets = solver.advance(heads, examples, places, weights, client.private)
-            before = private.get(solver.scores, weights.new_zeros(len(solver.grid)))
-            scores = solver.brier_scores(heads, client.val, weights) if client.base else before
+        private = dict(client.private) or _first_private(client)
+        folds = private[FOLD_OF].long() if FOLD_OF in private else None
+        sent = {} if client.private else _moments(examples, len(weights), _widths(model), folds)
+        for solver in self._solvers_of(model):
+            heads = candidates(solver, model) if client.base else solver.first_heads(_start(solver, model))
+            products, targets = solver.advance(heads, examples, places, weights, client.private, folds=folds)
+            before = private.get(solver.scores, weights.new_zeros(solver.count))
+            scores = _scores(solver, heads, client, examples, None if folds is None else folds[places])
+            scores = scores if client.base else before
             sent |= products | {solver.scores: scores - before}
             private |= targets | {solver.scores: scores}
         validation = accuracy(self.restore(client.setting, client.group, model), client.val)
@@ -224,7 +216,7 @@ class Logistic(Method):
         if GRAM not in update:
             return ""
         images, counts = float(update[GRAM][-1]), update[COUNTS].double()
-        largest = max(float(update[name].abs().max()) for name in (GRAM, _INNER_GRAM) if name in update)
+        largest = max(float(t.abs().max()) for name, t in update.items() if name.endswith(GRAM))
         if images < 1 or largest > 1.001 * images or counts.min() < 0 or counts.sum() > 1.001 * images:
             return f"these moments are impossible for {images:g} images"
         return ""
@@ -232,25 +224,26 @@ class Logistic(Method):
     def merge(self, state: State, folded: Mapping[str, Tensors], server_lr: float) -> State:
         """Add the changes to the sums, fit each candidate to its targets, and choose the best."""
         model, widths = dict(state.tensors[ALL]), _widths(state.tensors[ALL])
-        solvers = self._solvers(widths)
+        solvers = self._solvers_of(model)
         is_first = START not in state.server
         sums = added(state.server | (_priors(solvers, model) if is_first else {}), folded[ALL])
         grams, starts = _grams(sums, widths), [[sums[name] for name in solver.names(START)] for solver in solvers]
         counts = sums[COUNTS].round()
         if any(name.startswith(_FAMILIAR) for name in model) and (is_first or not sums[GRAM].equal(state.server[GRAM])):
-            model |= outline(grams)
+            model |= outline(_outlined(grams, sums))
         sums = _stand_ins.drawn(sums, counts, grams, starts)
         for solver in solvers:
-            heads = solver.first_heads(_start(solver, model)) if is_first else _candidates(solver, model)
+            heads = solver.first_heads(_start(solver, model)) if is_first else candidates(solver, model)
             sums = _stand_ins.advanced(sums, counts, solver, heads, model["solver.class_weights"])
         totals, grams = _stand_ins.included(sums, grams)
         for solver, start in zip(solvers, starts, strict=True):
-            candidates = solver.fit(grams, totals, start)
+            fitted = solver.fit(grams, totals, start)
             totals = _stand_ins.cautious(totals, solver)
-            model |= {SOLVER + name: t for name, t in zip(solver.names(_admm.CANDIDATES), candidates, strict=True)}
-        model |= _best_on_embedding(solvers[0], model, totals)
-        if solvers[1:]:
-            model |= _best_with_statistics(solvers[1], model, totals)
+            model |= {SOLVER + name: t for name, t in zip(solver.names(_admm.CANDIDATES), fitted, strict=True)}
+        delivered, *of_folds = choices(solvers, totals)
+        model = with_head(solvers, model, delivered, [0])
+        if of_folds:
+            model[FOLD_CHOICES] = torch.tensor(of_folds, dtype=torch.float32)
         weights = _balanced(_stand_ins.counted(sums, counts)) if self.params.class_weight else torch.ones(len(counts))
         return replace(state, tensors={ALL: model | {"solver.class_weights": weights}}, server=sums)
 
@@ -265,13 +258,20 @@ class Logistic(Method):
         known = {name: server[name] for name in (_stand_ins.EARLIER_COUNTS, _stand_ins.EARLIER_MEANS) if name in server}
         return _stand_ins.placed(known or {_stand_ins.EARLIER_COUNTS: torch.ones(len(places))}, places, classes)
 
-    def _solvers(self, widths: tuple[int, ...]) -> list[_admm.Solver]:
+    def _solvers_of(self, model: Tensors) -> list[_admm.Solver]:
+        return self._solvers(_widths(model), _models(model))
+
+    def _solvers(self, widths: tuple[int, ...], models: int = 1) -> list[_admm.Solver]:
         """The one on the embedding, and one on all parts of the feature if there are several."""
-        solvers = [_admm.Solver(tuple(self.penalties), self.params.priors, widths[:1], "", self._regressions)]
+        solvers = [_admm.Solver(tuple(self.penalties), self.params.priors, widths[:1], "", self._regressions, models)]
         if widths[1:]:
             penalties = tuple(map(Penalty, self.params.inner_penalties))
-            solvers.append(_admm.Solver(penalties, self.params.priors[:1], widths, INNER, self._regressions))
+            solvers.append(_admm.Solver(penalties, self.params.priors[:1], widths, INNER, self._regressions, models))
         return solvers
+
+
+def _models(model: Tensors) -> int:
+    return MODELS if FOLD_CHOICES in model else 1
 
 
 def _widths(model: Tensors) -> tuple[int, ...]:
@@ -287,17 +287,22 @@ def _grams(sums: Tensors, widths: tuple[int, ...]) -> _admm.Parts:
     return [symmetric(triangle, width + 1) for triangle, width in zip(triangles, widths, strict=True)]
 
 
+def _outlined(grams: _admm.Parts, sums: Tensors) -> _admm.Parts:
+    """The moments of the images that the outline may see."""
+    if UNSEEN + GRAM not in sums:
+        return grams
+    unseen = _grams(below(UNSEEN, sums), tuple(len(gram) - 1 for gram in grams))
+    return [gram - left_out for gram, left_out in zip(grams, unseen, strict=True)]
+
+
 def _means(model: Tensors, sums: Tensors) -> torch.Tensor:
     """An estimate of each class's mean feature (K, sum of the widths), from the best candidates of a run."""
     grams, heads = _grams(sums, _widths(model)), [torch.cat([model["weight"], model["bias"][:, None]], dim=1)]
     for part in range(1, len(grams)):
-        heads.append(model[f"{SOLVER}{INNER}{part}.{_admm.CANDIDATES}"][:, int(sums[INNER + SCORES].argmin())])
+        best = int(sums[INNER + SCORES].view(_models(model), -1)[0].argmin())
+        heads.append(model[f"{SOLVER}{INNER}{part}.{_admm.CANDIDATES}"][:, best])
     counts = sums[COUNTS].round()
     return torch.cat([_class_means.from_own_images(*pair, counts) for pair in zip(heads, grams, strict=True)], dim=1)
-
-
-def _candidates(solver: _admm.Solver, model: Tensors) -> _admm.Parts:
-    return [model[SOLVER + name] for name in solver.names(_admm.CANDIDATES)]
 
 
 def _start(solver: _admm.Solver, model: Tensors) -> _admm.Parts:
@@ -319,43 +324,44 @@ def _priors(solvers: list[_admm.Solver], model: Tensors) -> Tensors:
     }
 
 
-def _best_on_embedding(solver: _admm.Solver, model: Tensors, sums: Tensors) -> Tensors:
-    best = int(sums[solver.scores].argmin())
-    head = model["solver.candidates"][:, best] / model["solver.logit_scale"]
-    penalty, prior = solver.grid[best]
-    return {
-        "weight": head[:, :-1].contiguous(),
-        "bias": head[:, -1].contiguous(),
-        "solver.chosen": torch.tensor([penalty.plain, penalty.whitened, prior]),
-    }
-
-
-def _best_with_statistics(solver: _admm.Solver, model: Tensors, sums: Tensors) -> Tensors:
-    """What makes the best such candidate out of the head on the embedding; zeros if that head validates better."""
-    best = int(sums[solver.scores].argmin())
-    heads = [part[:, best] / (len(solver.widths) * model["solver.logit_scale"]) for part in _candidates(solver, model)]
-    weight = torch.cat([head[:, :-1] for head in heads], dim=1)
-    weight[:, : solver.widths[0]] -= model["weight"]
-    penalty, prior = solver.grid[best]
-    tensors = {
-        INNER + "weight": weight,
-        INNER + "bias": torch.stack([head[:, -1] for head in heads]).sum(dim=0) - model["bias"],
-        f"{SOLVER}{INNER}chosen": torch.tensor([penalty.plain, prior]),
-    }
-    is_better = sums[solver.scores][best] <= sums[SCORES].min()
-    return tensors if is_better else {name: torch.zeros_like(t) for name, t in tensors.items()}
-
-
 def _balanced(counts: torch.Tensor) -> torch.Tensor:
     """Weights that give each class the same total, and the average image 1."""
     counts = counts.round()
     return (counts.sum() / (counts.count_nonzero() * counts.clamp(min=1))).float()
 
 
-def _moments(examples: Examples, classes: int, widths: tuple[int, ...]) -> Tensors:
+def _first_private(client: Client) -> Tensors:
+    """What a client keeps of its images. At a site that keeps its split, none is in a fold."""
+    marks = {MARKS: _marks(client.train)}
+    if FOLD_CHOICES not in client.incoming:
+        return marks
+    folds = torch.full_like(client.train.y, NO_FOLD) if client.folds is None else client.folds
+    return marks | {FOLD_OF: folds.float()}
+
+
+def _scores(
+    solver: _admm.Solver, heads: _admm.Parts, client: Client, train: Examples, folds: torch.Tensor | None
+) -> torch.Tensor:
+    """Of the candidates, on the validation images and on the folds that they leave out."""
+    weights = client.incoming["solver.class_weights"]
+    if folds is None:
+        return solver.brier_scores(heads, client.val, weights)
+    on_val = solver.brier_scores(heads, client.val, weights, torch.full_like(client.val.y, VALIDATION))
+    return on_val + solver.brier_scores(heads, train, weights, folds)
+
+
+def _moments(examples: Examples, classes: int, widths: tuple[int, ...], folds: torch.Tensor | None = None) -> Tensors:
+    moments = _triangles(examples, widths) | {COUNTS: functional.one_hot(examples.y, classes).sum(dim=0).float()}
+    if folds is None:
+        return moments
+    is_unseen = torch.isin(folds, folds.new_tensor(OUTSIDE_THE_OUTLINE))
+    unseen = _triangles(Examples(examples.x[is_unseen], examples.y[is_unseen]), widths)
+    return moments | {UNSEEN + name: triangle for name, triangle in unseen.items()}
+
+
+def _triangles(examples: Examples, widths: tuple[int, ...]) -> Tensors:
     gram, *others = _admm.second_moments(examples, widths)
-    moments = {GRAM: gram, COUNTS: functional.one_hot(examples.y, classes).sum(dim=0).float()}
-    return moments | {_INNER_GRAM: torch.stack(others)} if others else moments
+    return {GRAM: gram, _INNER_GRAM: torch.stack(others)} if others else {GRAM: gram}
 
 
 def _marks(examples: Examples) -> torch.Tensor:

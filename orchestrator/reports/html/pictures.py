@@ -2,7 +2,7 @@
 
 import base64
 import io
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 from random import Random
@@ -12,6 +12,7 @@ from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.names import reading
 from quorate.schemas.splits import SplitRecord
+from quorate.workers.data.images import Images
 from quorate.workers.data.owners import read_images
 from quorate.workers.data.run_split import Splitter, as_in_0_3
 from quorate.workers.pixels.decoding import FORMAT_NAMES, decode, find_images
@@ -49,7 +50,14 @@ class Picture:
 def of_test_splits(
     experiment: Experiment, cache: Path, plugins: Collection[str] | None, split: SplitRecord | None = None
 ) -> list[Labelled]:
-    """The test images of a run whose data are on this machine. split: its record.
+    """The images of `tested_images`, without their folds."""
+    return list(tested_images(experiment, cache, plugins, split))
+
+
+def tested_images(
+    experiment: Experiment, cache: Path, plugins: Collection[str] | None, split: SplitRecord | None = None
+) -> dict[Labelled, int | None]:
+    """The test images of a run whose data are on this machine, each with its fold if it has one. split: its record.
 
     plugins: those from outside Quorate that may be loaded; None allows all. Raises ConfigError, DataError.
     """
@@ -63,9 +71,17 @@ def of_test_splits(
     images = read_images(experiment.data, cache)
     splitter = Splitter(experiment.data, experiment.seed)
     owners = splitter.owners(images if split else as_in_0_3(images), split).clients.values()
-    if experiment.objective != "single_label":
-        return [(o.images.paths[i], _joined(o.images.texts[i])) for o in owners for i in o.parts.test]
-    return [(o.images.paths[i], o.images.classes[o.images.labels[i]]) for o in owners for i in o.parts.test]
+
+    def labelled(images: Images, index: int) -> Labelled:
+        has_one = experiment.objective == "single_label"
+        return images.paths[index], images.classes[images.labels[index]] if has_one else _joined(images.texts[index])
+
+    return {
+        labelled(owner.images, index): fold
+        for owner in owners
+        for fold, part in ((None, owner.parts.test), *enumerate(owner.parts.test_folds))
+        for index in part
+    }
 
 
 def of_folder(folder: Path, classes: Sequence[str]) -> list[Labelled]:
@@ -76,9 +92,12 @@ def of_folder(folder: Path, classes: Sequence[str]) -> list[Labelled]:
     return [(path, known.get(reading(path.parent.name), "")) for path in paths]
 
 
-def classified(images: Sequence[Labelled], model: "Classifier") -> list[Picture]:
+def classified(
+    images: Sequence[Labelled], model: "Classifier", without: Mapping[Labelled, "Classifier"] | None = None
+) -> list[Picture]:
     """The surest mistakes, up to half of the pictures, and then a random sample; the same each time.
 
+    without: for an image that the model has learned from, the one that leaves out its fold.
     Raises DataError, ConfigError.
     """
     if model.facts.objective == "captions":
@@ -86,6 +105,10 @@ def classified(images: Sequence[Labelled], model: "Classifier") -> list[Picture]
     shuffled = Random(0).sample(images, len(images))
     searched = [image for i, image in enumerate(shuffled[:_SEARCHED]) if i < COUNT or image[1]]
     found = dict(enumerate(_predicted(searched, model)))
+    for i, image in enumerate(searched):
+        if without and image in without:
+            picture = next(_predicted([image], without[image]))
+            found[i] = replace(picture, model=f"version {model.facts.version}, without the fold of each picture")
     wrong = [i for i, picture in found.items() if picture.label and not picture.is_right]
     worst = sorted(wrong, key=lambda i: -found[i].probability)[: COUNT // 2]
     shown = [*worst, *(i for i in found if i not in worst)][:COUNT]

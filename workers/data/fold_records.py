@@ -1,0 +1,77 @@
+"""The record of a run that cross-validates: its model learns from all images that it may, and folds test it."""
+
+from collections import Counter, defaultdict
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+
+import numpy as np
+
+from quorate.schemas.splits import FOLDS, SplitRecord
+from quorate.workers.data.group_split import Sizes, deal
+from quorate.workers.data.images import Images
+from quorate.workers.data.owners import Owner, Owners
+from quorate.workers.data.split_records import LEARNED_FROM, _all_images, _Image, _images_of, _units, _Uses, key_set
+
+
+def with_more_training(record: SplitRecord, images: Images, owners: Owners, *, keeps_val: bool) -> SplitRecord:
+    """The record in which the clients train on all images, except a test split that the data give.
+
+    owners: as the record has them. keeps_val: the validation images stay too. A held-out image is no longer tested on
+    if a client now learns from its group or its copy.
+    """
+    known, listed = _Uses(record), _all_images(images, owners)
+    units = _units(listed)
+
+    def trains(image: _Image) -> bool:
+        stays = {"train": False, "val": keeps_val, "test": image.is_given, "free": True}
+        return not stays[image.use]
+
+    trained = {units[image.content] for image in listed if trains(image)}
+
+    def changed(image: _Image) -> _Image:
+        if trains(image) or (image.is_held_out and units[image.content] in trained):
+            return replace(image, use="train")
+        return replace(image, use=known.of_image(image)[0]) if image.use == "free" else image
+
+    return known.updated(list(map(changed, listed)), is_complete=record.is_complete, keeps_groups=record.keeps_groups)
+
+
+def drawn_folds(
+    images: Images, owners: Owners, earlier: Sequence[SplitRecord], kept: Sequence[str], generator: np.random.Generator
+) -> tuple[str, ...]:
+    """The keys of the training images in each fold. Groups and copies stay together, and classes are spread evenly.
+
+    earlier: the records of the model that the run starts from. What it has learned from gets no fold.
+    kept: the folds so far, if the run has begun before.
+    """
+    known, listed = _Uses(*earlier), _all_images(images, owners)
+    units = _units(listed)
+    learned = {units[i.content] for i in listed if set(LEARNED_FROM) & {*known.of_image(i), *known.of(i.group)}}
+    folded = [image for image in listed if image.use == "train" and units[image.content] not in learned]
+    sizes, before = defaultdict[str, Sizes](Counter), _fold_of_keys(kept)
+    for image in folded:
+        sizes[units[image.content]].update((image.stratum, (image.stratum[0], None)))
+    fixed = {units[image.content]: before[image.content] for image in folded if image.content in before}
+    fold_of = fixed | deal(sizes, fixed, dict.fromkeys(range(FOLDS), 1 / FOLDS), generator)
+    keys: list[set[str]] = [set() for _ in range(FOLDS)]
+    for image in folded:
+        keys[fold_of[units[image.content]]].update((image.content, image.name))
+    return tuple("".join(sorted(fold)) for fold in keys)
+
+
+def with_folds(owners: Owners, record: SplitRecord) -> Owners:
+    """The owners with the folds of their record. An owner without any image in a fold gets none."""
+    known, fold_of = _Uses(record), _fold_of_keys(record.folds)
+
+    def folded(owner: Owner) -> Owner:
+        keys = [i.content if known.of(i.content) else i.name for i in _images_of(owner, is_held_out=False)]
+        train = owner.parts.train
+        numbers = np.array([fold_of.get(keys[i], -1) for i in train.tolist()], dtype=np.int64)
+        folds = tuple(train[numbers == fold] for fold in range(FOLDS))
+        return replace(owner, parts=replace(owner.parts, folds=folds)) if (numbers >= 0).any() else owner
+
+    return replace(owners, clients={name: folded(owner) for name, owner in owners.clients.items()})
+
+
+def _fold_of_keys(folds: Sequence[str]) -> Mapping[str, int]:
+    return {key: fold for fold, text in enumerate(folds) for key in key_set(text)}

@@ -1,0 +1,143 @@
+"""Compares the joint model with what an owner has alone, on the same images. Everything here is on the CPU."""
+
+import math
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+
+import torch
+from torch import nn
+from torch.nn import functional
+
+from quorate.schemas._paired import Asked, Paired
+from quorate.schemas.benefit import Baselines
+from quorate.schemas.class_scores import Predictions
+from quorate.workers.execution._pairing import grouped_pairs
+from quorate.workers.execution.evaluation import Evaluation, Scored, Turn
+from quorate.workers.execution.resources import select
+from quorate.workers.method import Examples
+from quorate.workers.objectives import log_odds
+from quorate.workers.own_model import Head, OwnModel, fit_alone, image_weights, indicators
+from quorate.workers.personal_model import PersonalModel, adapt
+from quorate.workers.setting import Setting
+from quorate.workers.tensors import Tensors
+
+
+@dataclass(frozen=True)
+class Alone:
+    """Fits and scores an owner's own models. Fitting raises OutOfTime when the monotonic clock passes `until`.
+
+    joint: the evaluation of the joint model. features: of all images of the owner.
+    """
+
+    joint: Evaluation
+    features: Examples
+    setting: Setting
+    until: float = math.inf
+
+    def fit(self, turn: Turn, *, balanced: bool) -> OwnModel:
+        """The own model of a turn. With very few groups a turn may leave no images, and then it is zero-shot."""
+        train, val = select(self.features, turn.parts.train), select(self.features, turn.parts.val)
+        zero_shot = _scores(self.setting.scale * self.setting.texts.cpu().T, train.y).T
+        if len(train):
+            return fit_alone(train, val, zero_shot, balanced=balanced, until=self.until)
+        padded = functional.pad(zero_shot * self.features.x[0].norm(), (0, self.features.x.shape[1] - self.setting.dim))
+        prior = Head(padded if self.setting.statistics else zero_shot, torch.zeros(len(zero_shot)))
+        head = fit_alone(val, train, zero_shot, balanced=balanced, until=self.until).head if len(val) else prior
+        return OwnModel(head, prior(val.x))
+
+    def personal(self, turn: Turn, own: OwnModel, *, balanced: bool, cached: bool) -> Tensors:
+        """The personal model of a turn. cached: the joint model takes features as its input."""
+        train, val = (self.features.y[torch.from_numpy(part)] for part in (turn.parts.train, turn.parts.val))
+        joint = _scores(turn.val.logits, val).nan_to_num(0, 0, 0) if len(val) else own.validation
+        repeated = grouped_pairs(turn.val.unit_numbers)
+        return adapt(joint, own if cached else None, train, val, balanced, grouped_pairs=repeated)
+
+    def scored(self, heads: Sequence[Head]) -> Scored:
+        """The test images, each by the head of its turn."""
+        scores = [head(self._test(turn)) for head, turn in zip(heads, self.joint.tests, strict=True)]
+        return _scored(torch.cat(scores), self.joint.test.y)
+
+    def blended(self, personal: Sequence[Tensors]) -> Scored:
+        """The test images, each by the personal model of its turn."""
+        models = (PersonalModel(nn.Identity(), tensors) for tensors in personal)
+        pairs = zip(models, self.joint.tests, strict=True)
+        logits = [model.blend(turn.test.logits, self._test(turn)) for model, turn in pairs if len(turn.test.y)]
+        return Scored(torch.cat(logits), self.joint.test.y)
+
+    def best_of(self, kinds: Sequence[Sequence[Head]]) -> list[Head]:
+        """For each turn, the head of the kind that gets most of its validation images right; else of the first kind.
+
+        kinds: of another owner's model, each as a head for each turn or one for all.
+        """
+        best = []
+        for number, turn in enumerate(self.joint.tests):
+            val, heads = select(self.features, turn.parts.val), [kind[number % len(kind)] for kind in kinds]
+            right = [float(_scored(head(val.x), val.y).right.sum()) if len(val) else 0.0 for head in heads]
+            best.append(heads[right.index(max(right))])
+        return best
+
+    def answer(self, heads: Sequence[Head], *, balanced: bool) -> dict[Asked, Paired]:
+        """The answer to the first or the second question. heads: the own model of each turn."""
+        pair = self.joint.paired(self.scored(heads).right, self.joint.test.right, balanced=balanced)
+        return {"equal_classes" if balanced else "own_images": pair}
+
+    def _test(self, turn: Turn) -> torch.Tensor:
+        return select(self.features, turn.parts.test).x
+
+
+@dataclass(frozen=True)
+class Comparison:
+    """The federation against an owner alone. personal, predictions: of the personal model, if there is one.
+
+    pairs: the answers for the verdict. heads: the owner's own model in each turn that tests.
+    """
+
+    baselines: Baselines | None
+    personal: Tensors
+    predictions: Predictions | None
+    pairs: dict[Asked, Paired] = field(default_factory=dict)
+    heads: list[Head] = field(default_factory=list)
+
+
+def compare(alone: Alone, *, cached: bool) -> Comparison:
+    """Fit the owner's own models, and its personal ones if the experiment asks for them. Raises OutOfTime.
+
+    cached: the joint model takes features as its input.
+    """
+    found, spec = alone.joint, alone.setting.experiment.evaluate
+    balanced, tests = spec.score != "accuracy", len(found.tests)
+    turns = found.turns if spec.personal and found.turns else found.tests
+    own = [alone.fit(turn, balanced=balanced) for turn in turns]
+    pairs = zip(turns, own, strict=True)
+    personal = [alone.personal(*pair, balanced=balanced, cached=cached) for pair in pairs if spec.personal]
+    kept, heads = personal[0] if personal else {}, [model.head for model in own[-tests:]]
+    if not len(found.test.y) or not found.zero_shot:
+        return Comparison(None, kept, None, heads=heads)
+    models = {"zero_shot": found.zero_shot, "joint": found.test, "alone": alone.scored(heads)}
+    if personal:
+        models["personal"] = alone.blended(personal[-tests:])
+    if spec.per_class:
+        counts = indicators(found.train, len(heads[0].bias)).sum(dim=0)
+        models["commonest"] = _scored((counts - len(found.train) / 2).expand(len(found.test.y), -1), found.test.y)
+    gained = found.paired(models["alone"].right, models.get("personal", found.test).right, balanced=balanced)
+    answers = alone.answer(heads, balanced=balanced)
+    if personal:
+        answers["personal"] = gained
+    predictions = models["personal"].predictions if personal and spec.per_class else None
+    baselines = _baselines(models, image_weights(found.test.y, balanced), gained.variance)
+    return Comparison(baselines, kept, predictions, answers, heads)
+
+
+def _baselines(models: dict[str, Scored], weights: torch.Tensor, variance: float) -> Baselines:
+    shares = weights.double() / weights.double().sum()
+    accuracies = {name: round(float((shares * model.right).sum()), 9) for name, model in models.items()}
+    return Baselines(**accuracies, variance=variance)
+
+
+def _scores(logits: torch.Tensor, y: torch.Tensor) -> torch.Tensor:
+    """A column for each class: with several labels, log-odds take the place of the neutral logit."""
+    return logits if y.dim() == 1 else log_odds(logits)
+
+
+def _scored(scores: torch.Tensor, y: torch.Tensor) -> Scored:
+    return Scored(scores if y.dim() == 1 else functional.pad(scores, (0, 1)), y)

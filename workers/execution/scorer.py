@@ -1,0 +1,72 @@
+"""Applies the model of an evaluation task to images, and with cross-validation the models that leave folds out."""
+
+from collections.abc import Iterator
+from dataclasses import dataclass, field, replace
+from functools import cached_property
+
+from torch import nn
+
+from quorate.workers.data.images import Indices
+from quorate.workers.data.owners import Owner
+from quorate.workers.execution._pairing import units_in
+from quorate.workers.execution.evaluation import Scored, Turn
+from quorate.workers.execution.resources import select
+from quorate.workers.folds import OUTSIDE_THE_OUTLINE, next_fold
+from quorate.workers.inference._familiar import Distance, distance_of
+from quorate.workers.method import _FAMILIAR, Examples, Method
+from quorate.workers.setting import Setting
+from quorate.workers.tensors import Tensors
+from quorate.workers.training import logits_of, one_thread
+
+
+@dataclass(frozen=True)
+class Scorer:
+    """setting, incoming: on the device of the task. All results are on the CPU."""
+
+    method: Method
+    setting: Setting
+    group: str
+    incoming: Tensors
+    _models: dict[tuple[int, ...], nn.Module] = field(default_factory=dict)
+
+    def model(self, private: Tensors) -> nn.Module:
+        """That of a client with this private state. All clients without one share a model, which is built once."""
+        return self.method.personal(self.setting, self.group, self.incoming, private) if private else self._without()
+
+    @one_thread()
+    def logits(self, model: nn.Module, examples: Examples, part: Indices) -> Scored:
+        """What a model makes of some of the examples."""
+        chosen = select(examples, part)
+        return Scored(logits_of(model, chosen.to(self.setting.texts.device)).cpu(), chosen.y)
+
+    @one_thread()
+    def scored(self, model: nn.Module, owner: Owner, examples: Examples, part: Indices) -> Scored:
+        """As `logits`, with the units of the images and their distances from the training images."""
+        distances = self._distance(select(examples, part).x) if self._distance else None
+        return replace(self.logits(model, examples, part), units=units_in(owner, part), _distances=distances)
+
+    def turns(self, owner: Owner, examples: Examples, test: Scored) -> Iterator[Turn]:
+        """The turns of `Evaluation`; none for an owner without folds. test: the delivered model on the test part."""
+        parts = owner.parts
+
+        def left_out(fold: int, *folds: int) -> Scored:
+            found = self.scored(self._without(*folds), owner, examples, parts.folds[fold])
+            return found if fold in OUTSIDE_THE_OUTLINE else replace(found, _distances=None)
+
+        if parts.folds:
+            yield Turn(parts.in_turn(val=0), left_out(0, 0), test)
+        for fold in range(len(parts.test_folds)):
+            val = next_fold(fold)
+            yield Turn(parts.in_turn(val=val, test=fold), left_out(val, fold, val), left_out(fold, fold))
+
+    def _without(self, *folds: int) -> nn.Module:
+        if folds not in self._models:
+            tensors = self.method.without(self.incoming, folds) if folds else self.incoming
+            self._models[folds] = self.method.personal(self.setting, self.group, tensors, {})
+        return self._models[folds]
+
+    @cached_property
+    def _distance(self) -> Distance | None:
+        """From the training images, if the model has their outline."""
+        outline = {name: t.cpu() for name, t in self.incoming.items() if name.startswith(_FAMILIAR)}
+        return distance_of(outline, (self.setting.dim, *self.setting.statistics))

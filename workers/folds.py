@@ -1,0 +1,63 @@
+"""Which models of a cross-validated run learn from which fold, and which images choose their settings.
+
+Model 0 is delivered, and learns from all folds. Model 1 + k leaves out the folds k and k + 1, so two models leave out
+each fold. That fold tests their mean, which has learned from the other four folds. Its settings are chosen on the other
+fold that each of the two leaves out. So no label of a test fold has any part in the model that it tests, not even in
+its settings. Model 0 gets the settings that are best on all folds.
+"""
+
+from collections.abc import Collection
+
+import numpy as np
+import torch
+
+from quorate.schemas.splits import FOLDS
+from quorate.workers.data.train_test_split import Parts
+
+MODELS = 1 + FOLDS
+
+NO_FOLD, VALIDATION = FOLDS, FOLDS + 1
+"""What stands in place of a fold for a training image that all models learn from, and for a validation image."""
+
+OUTSIDE_THE_OUTLINE = (0, 1)
+"""The folds that the outline of the training images leaves out: one sets the flag `unfamiliar`, and one tests it."""
+
+
+def next_fold(fold: int) -> int:
+    """The fold that one of the two models of a test fold also leaves out."""
+    return (fold + 1) % FOLDS
+
+
+def models_without(folds: Collection[int]) -> list[int]:
+    """The models that learn from none of these folds."""
+    return [1 + k for k in range(FOLDS) if set(folds) <= {k, next_fold(k), VALIDATION}]
+
+
+def fold_numbers(parts: Parts) -> torch.Tensor:
+    """The fold of each training image, or NO_FOLD: int64 (N,)."""
+    numbers = np.full(len(parts.train), NO_FOLD, dtype=np.int64)
+    for fold, images in enumerate(parts.folds):
+        numbers[np.searchsorted(parts.train, images)] = fold
+    return torch.from_numpy(numbers)
+
+
+def learns(folds: torch.Tensor) -> torch.Tensor:
+    """Whether each model learns from each image. folds: int64 (N,) -> bool (N, MODELS)."""
+    table = torch.ones(VALIDATION + 1, MODELS, dtype=torch.bool)
+    for fold in range(FOLDS):
+        table[fold, models_without([fold])] = False
+    table[VALIDATION] = False
+    return table.to(folds.device)[folds]
+
+
+def votes(folds: torch.Tensor) -> torch.Tensor:
+    """How much each model's score for each image counts in each choice: float32 (N, choices, MODELS).
+
+    Choice 0 is for the delivered model, and choice 1 + k for testing fold k. An image counts once in a choice, or not.
+    """
+    table = torch.zeros(VALIDATION + 1, 1 + FOLDS, MODELS)
+    for fold in (*range(FOLDS), VALIDATION):
+        table[fold, 0, models_without([fold])] = 1
+        for tested in set(range(FOLDS)) - {fold}:
+            table[fold, 1 + tested, models_without([fold, tested])] = 1
+    return (table / table.sum(dim=2, keepdim=True).clamp(min=1)).to(folds.device)[folds]

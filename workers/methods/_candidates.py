@@ -1,0 +1,115 @@
+"""The model of `logistic`: its candidates, and the head that is chosen among them."""
+
+from collections.abc import Sequence
+from typing import NamedTuple
+
+import torch
+from torch import nn
+from torch.nn import functional
+
+from quorate.schemas.splits import FOLDS
+from quorate.workers.adapters.linear import LinearHead
+from quorate.workers.method import INNER, SOLVER
+from quorate.workers.methods import _admm
+from quorate.workers.tensors import Tensors
+
+FOLD_CHOICES = SOLVER + "fold_choices"
+"""Only a cross-validated run has this tensor: the `Chosen` of each fold, (FOLDS, 2)."""
+
+NONE = -1
+
+
+class Chosen(NamedTuple):
+    """The places of the best candidates in their grids. NONE for `inner` if the one on the embedding is better."""
+
+    embedding: int
+    inner: int
+
+
+class HeadWithCandidates(LinearHead):
+    """The chosen head, and under `solver` what only training needs.
+
+    candidates: (K, C, D + 1), heads with the bias last, in units of the logits. chosen: both penalties and the prior of
+    the head. class_weights: (K,), of an image in the loss. logit_scale: the backbone's, for the server.
+    """
+
+    def __init__(self, texts: torch.Tensor, scale: float, count: int, *, has_folds: bool = False) -> None:
+        super().__init__(texts, scale)
+        self.solver = nn.Module()
+        self.solver.register_buffer("candidates", torch.zeros(len(texts), count, texts.shape[1] + 1))
+        self.solver.register_buffer("chosen", torch.zeros(3))
+        self.solver.register_buffer("class_weights", torch.ones(len(texts)))
+        self.solver.register_buffer("logit_scale", torch.tensor([scale]))
+        if has_folds:
+            self.solver.register_buffer(FOLD_CHOICES.removeprefix(SOLVER), torch.full((FOLDS, 2), float(NONE)))
+
+
+class HeadWithStatistics(HeadWithCandidates):
+    """The head on the embedding, plus under `inner_blocks` what the owners' model adds to it with the whole feature.
+
+    solver.inner_blocks: the candidates of each part, and as `chosen` the penalty and the prior of the owners' model, or
+    zeros if the head on the embedding validates better.
+    """
+
+    def __init__(self, texts: torch.Tensor, scale: float, count: int, inner: _admm.Solver) -> None:
+        super().__init__(texts, scale, count, has_folds=inner.models > 1)
+        self.inner_blocks = nn.Module()
+        self.inner_blocks.register_buffer("weight", torch.zeros(len(texts), sum(inner.widths)))
+        self.inner_blocks.register_buffer("bias", torch.zeros(len(texts)))
+        self.solver.inner_blocks = nn.ModuleList(nn.Module() for _ in inner.widths)
+        self.solver.inner_blocks.register_buffer("chosen", torch.zeros(2))
+        for part, shape in zip(self.solver.inner_blocks, inner.shapes(len(texts)), strict=True):
+            part.register_buffer(_admm.CANDIDATES, torch.zeros(shape))
+
+    def forward(self, x: torch.Tensor) -> torch.Tensor:
+        """The embedding and the statistics, each of length 1 -> logits (B, K)."""
+        more = functional.linear(x, self.inner_blocks.get_buffer("weight"), self.inner_blocks.get_buffer("bias"))
+        return super().forward(x[:, : self.weight.shape[1]]) + self.scale * more
+
+
+def candidates(solver: _admm.Solver, model: Tensors) -> _admm.Parts:
+    """Those of each part of a solver."""
+    return [model[SOLVER + name] for name in solver.names(_admm.CANDIDATES)]
+
+
+def choices(solvers: Sequence[_admm.Solver], sums: Tensors) -> list[Chosen]:
+    """The candidates with the lowest scores: for the delivered model, and then for each fold if there are folds."""
+    first, *others = (sums[solver.scores].view(solver.models, -1) for solver in solvers)
+    found = [Chosen(int(scores.argmin()), NONE) for scores in first]
+    for scores in others:
+        is_better = scores.amin(dim=1) <= first.amin(dim=1)
+        places = torch.where(is_better, scores.argmin(dim=1), NONE).tolist()
+        found = [Chosen(chosen.embedding, inner) for chosen, inner in zip(found, places, strict=True)]
+    return found
+
+
+def with_head(solvers: Sequence[_admm.Solver], model: Tensors, chosen: Chosen, models: Sequence[int]) -> Tensors:
+    """The model whose head is the mean of the chosen candidates of some models (see `workers.folds`)."""
+    (head,) = _mean_heads(solvers[0], model, chosen.embedding, models)
+    penalty, prior = solvers[0].grid[chosen.embedding]
+    model = model | {
+        "weight": head[:, :-1].contiguous(),
+        "bias": head[:, -1].contiguous(),
+        SOLVER + "chosen": torch.tensor([penalty.plain, penalty.whitened, prior]),
+    }
+    return model | _addition(solvers[1], model, chosen.inner, models) if solvers[1:] else model
+
+
+def _addition(solver: _admm.Solver, model: Tensors, place: int, models: Sequence[int]) -> Tensors:
+    """What makes a candidate on all parts out of the head on the embedding; zeros for NONE."""
+    names = (INNER + "weight", INNER + "bias", f"{SOLVER}{INNER}chosen")
+    if place == NONE:
+        return {name: torch.zeros_like(model[name]) for name in names}
+    heads = _mean_heads(solver, model, place, models)
+    weight = torch.cat([head[:, :-1] for head in heads], dim=1)
+    weight[:, : solver.widths[0]] -= model["weight"]
+    bias = torch.stack([head[:, -1] for head in heads]).sum(dim=0) - model["bias"]
+    penalty, prior = solver.grid[place]
+    return dict(zip(names, (weight, bias, torch.tensor([penalty.plain, prior])), strict=True))
+
+
+def _mean_heads(solver: _admm.Solver, model: Tensors, place: int, models: Sequence[int]) -> _admm.Parts:
+    """Each part's share (K, D + 1) in the head, as a mean over the models."""
+    places = [number * len(solver.grid) + place for number in models]
+    scale = len(solver.widths) * model[SOLVER + "logit_scale"]
+    return [part[:, places].mean(dim=1) / scale for part in candidates(solver, model)]
