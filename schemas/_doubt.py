@@ -2,6 +2,9 @@
 
 Owners send sums over fixed grids, so one evaluation suffices, and the sums of all owners add up. docs/doubt.md explains
 the method.
+
+The images of a patient or other group, and copies, form a unit. Units are independent; images are not. So whatever
+allows for chance counts how many independent images there are, from the pairs of images in one unit (`_units`).
 """
 
 import math
@@ -14,7 +17,7 @@ from typing import Annotated, Self
 from pydantic import Field, model_validator
 
 from quorate.schemas.base import Frozen, Name
-from quorate.schemas.class_scores import Share
+from quorate.schemas.class_scores import Share, _units
 
 TEMPERATURES = tuple(2 ** (step / 3) for step in range(-6, 13))
 """From a quarter to 16."""
@@ -26,6 +29,7 @@ BINS_PER_DOUBLING, LAST_BIN = 16, 160
 FALSE_FLAGS = 0.015
 """The share of new images like the validation images that may be called unfamiliar. N of these allow 1 / (N + 1)."""
 FEWEST_DISTANCES = 10
+"""Of different units."""
 
 CERTAINTY = 0.9
 """How sure it is that a promised error rate holds."""
@@ -38,6 +42,7 @@ WIDEST_MARGIN = 80
 MOST_IMAGES = 10**8
 
 Images = Annotated[int, Field(ge=0, le=MOST_IMAGES)]
+Pairs = Annotated[int, Field(ge=0, le=MOST_IMAGES**2)]
 Bins = dict[Annotated[int, Field(ge=-LAST_BIN, le=LAST_BIN)], Images]
 ErrorRate = Annotated[float, Field(gt=0, lt=1)]
 
@@ -61,11 +66,15 @@ def count_from(bins: Bins, first: int) -> int:
 
 
 class Confidence(Frozen):
-    """sums: for each of TEMPERATURES, the sum over some images of the probability of the likeliest class."""
+    """sums: for each of TEMPERATURES, the sum over some images of the probability of the likeliest class.
+
+    grouped_pairs: pairs of images in one unit. A pair of images of two owners counts for one of the owners.
+    """
 
     images: Images
     right: Images
     sums: tuple[Annotated[float, Field(ge=0)], ...] = Field(min_length=len(TEMPERATURES), max_length=len(TEMPERATURES))
+    grouped_pairs: Pairs = Field(default=0, exclude_if=operator.not_)
 
     @model_validator(mode="after")
     def _check_sizes(self) -> Self:
@@ -77,7 +86,12 @@ class Confidence(Frozen):
     def total(cls, parts: Sequence["Confidence"]) -> "Confidence":
         """The sum of those of several owners."""
         sums = tuple(math.fsum(part.sums[at] for part in parts) for at in range(len(TEMPERATURES)))
-        return cls.model_construct(images=sum(p.images for p in parts), right=sum(p.right for p in parts), sums=sums)
+        return cls.model_construct(
+            images=sum(p.images for p in parts),
+            right=sum(p.right for p in parts),
+            sums=sums,
+            grouped_pairs=sum(p.grouped_pairs for p in parts),
+        )
 
     def temperature(self) -> float:
         """The one at which the model is as confident of these images as it is right, as far as that is not chance.
@@ -87,8 +101,9 @@ class Confidence(Frozen):
         if not self.images:
             return 1.0
         means = [total / self.images for total in self.sums]
-        gap, share = self.right / self.images - means[UNCHANGED], (self.right + 1) / (self.images + 2)
-        variance = share * (1 - share) / self.images
+        gap, units = self.right / self.images - means[UNCHANGED], _units(self.images, self.grouped_pairs)
+        share = (self.right * (units / self.images) + 1) / (units + 2)
+        variance = share * (1 - share) / units
         if gap**2 <= variance:
             return 1.0
         wanted = means[UNCHANGED] + gap - variance / gap
@@ -154,12 +169,16 @@ def _chance_of_so_few(errors: int, images: int, rate: float) -> float:
     return total
 
 
-def first_unfamiliar_bin(distances: Bins) -> int | None:
-    """The bin from which on an image is unfamiliar, by the distances of the validation images; None for too few."""
+def first_unfamiliar_bin(distances: Bins, grouped_pairs: int = 0, repeats: int = 0) -> int | None:
+    """The bin from which on an image is unfamiliar, by the distances of the validation images; None for too few.
+
+    grouped_pairs, repeats: of these images, as in `Confidence` and `PooledDoubt`.
+    """
     images = sum(distances.values())
-    if images < FEWEST_DISTANCES:
+    if images - repeats < FEWEST_DISTANCES:
         return None
-    beyond = max(0, math.floor(FALSE_FLAGS * (images + 1)) - 1)
+    units = _units(images, grouped_pairs)
+    beyond = max(0, math.floor(FALSE_FLAGS * (units + 1)) - 1) * images / units
     return min(number + 1 for number in distances if count_from(distances, number + 1) <= beyond)
 
 
@@ -168,6 +187,7 @@ class PooledDoubt(Frozen):
 
     distances, test_distances: of the validation and the test images from the training images, if the model has them.
     certifying: with `evaluate.error_rate`, one image of each group that is set aside for it.
+    repeats: the validation images besides the first of each unit.
     """
 
     validation: Confidence
@@ -175,6 +195,13 @@ class PooledDoubt(Frozen):
     distances: Bins = {}
     test_distances: Bins = {}
     certifying: Margins = Margins()
+    repeats: Images = Field(default=0, exclude_if=operator.not_)
+
+    @model_validator(mode="after")
+    def _check_repeats(self) -> Self:
+        if self.repeats > self.validation.images:
+            raise ValueError("there are more repeats than validation images")
+        return self
 
 
 class Doubt(Frozen):
@@ -232,6 +259,9 @@ class Reliability(Frozen):
     """The calibration and the flags of a version, on the test images of the clients that have reported them."""
 
     images: int = Field(description="number of test images")
+    grouped_pairs: int = Field(
+        0, ge=0, exclude_if=operator.not_, description="pairs of them that belong to one group, or are copies"
+    )
     accuracy: Share | None = Field(description="on these images")
     confidence: Share | None = Field(description="mean probability of the likeliest class on these images")
     uncalibrated: Share | None = Field(description="the same without the temperature")

@@ -39,6 +39,7 @@ class ReportedDoubt:
         test = Confidence.total([sums.test for sums in self._sums])
         return Reliability(
             images=test.images,
+            grouped_pairs=test.grouped_pairs,
             accuracy=test.right / test.images if test.images else None,
             confidence=test.mean(doubt.temperature) if test.images else None,
             uncalibrated=test.mean(1.0) if test.images else None,
@@ -84,4 +85,9 @@ class ReportedDoubt:
 
     @cached_property
     def _first_unfamiliar(self) -> int | None:
-        return _doubt.first_unfamiliar_bin(_doubt.added(sums.distances for sums in self._sums))
+        measured = [sums for sums in self._sums if sums.distances]
+        return _doubt.first_unfamiliar_bin(
+            _doubt.added(sums.distances for sums in measured),
+            grouped_pairs=sum(sums.validation.grouped_pairs for sums in measured),
+            repeats=sum(sums.repeats for sums in measured),
+        )

@@ -112,12 +112,12 @@ MATRICES = Disclosure(
 )
 DOUBT = Disclosure(
     "for calibration and flags: how confident and how often right the model is on the validation and the test "
-    "images, and histograms of their distances from the training images and, with `evaluate.error_rate`, of how "
-    "clear the right and the wrong answers are",
+    "images, how many patients or other groups these are of, and histograms of their distances from the training "
+    "images and, with `evaluate.error_rate`, of how clear the right and the wrong answers are",
     {
         "ClientResult": "doubt margins",
-        "PooledDoubt": "validation test distances test_distances certifying",
-        "Confidence": "images right sums",
+        "PooledDoubt": "validation test distances test_distances certifying repeats",
+        "Confidence": "images right sums grouped_pairs",
         "Margins": "right wrong",
     },
     when="with `evaluate.per_class`, and never with `privacy` or a `min_count`",

@@ -263,7 +263,11 @@ def to_loop(message: Manifest | TaskFailure, sender: str | None = None) -> str:
     sender: the loop's version; None: this version; empty: one before 0.2, which does not say.
     """
     new: dict[str, Any] = {}
-    of_results: dict[str, Any] = {} if _is_since(sender, 9) else {"doubt": True, "margins": True}
+    of_results: dict[str, Any] = {}
+    if not _is_since(sender, 10):
+        of_results["doubt"] = {"repeats": True, "validation": {"grouped_pairs"}, "test": {"grouped_pairs"}}
+    if not _is_since(sender, 9):
+        of_results |= {"doubt": True, "margins": True}
     is_before_0_3 = sender == "" or (sender or "").startswith("0.2.")
     if not _is_since(sender, 8):
         of_results |= {"comparisons": True, "class_changes": True, "own_model": True, "predictions": {"grouped_pairs"}}

@@ -68,13 +68,17 @@ class PersonalModel(nn.Module):
         return functional.pad(odds, (0, 1))  # the neutral logit
 
 
-def adapt(joint: torch.Tensor, own: OwnModel | None, train: torch.Tensor, val: torch.Tensor, balanced: bool) -> Tensors:
+def adapt(
+    joint: torch.Tensor, own: OwnModel | None, train: torch.Tensor, val: torch.Tensor, balanced: bool,
+    *, grouped_pairs: int = 0,
+) -> Tensors:  # fmt: skip
     """The tensors of a PersonalModel.
 
     All blends are averaged by their merit on the validation images. Both models have seen the training images.
 
     joint: its scores (N, K) for the validation images. own: None if the joint model does not take features.
     train, val: the labels. balanced: all classes count the same, so the mix of classes is taken out, not put in.
+    grouped_pairs: pairs of validation images that are of one group, or copies.
     """
     classes, sign = joint.shape[1], -1 if balanced else 1
     mix = sign * _log_frequencies(train, classes)
@@ -89,7 +93,8 @@ def adapt(joint: torch.Tensor, own: OwnModel | None, train: torch.Tensor, val: t
     if val.dim() > 1:  # the neutral logit gets nothing
         head = {name: torch.cat([t, torch.zeros_like(t[:1])]) for name, t in head.items()}
     keeping = _keeping(joint, parts @ average, train, val, balanced)
-    return head | {"factor": factor.reshape(1).clone()} | keeping | _calibrated(joint, parts @ average, keeping, val)
+    calibrated = _calibrated(joint, parts @ average, keeping, val, grouped_pairs)
+    return head | {"factor": factor.reshape(1).clone()} | keeping | calibrated
 
 
 def with_new_classes(logits: torch.Tensor, classes: int) -> torch.Tensor:
@@ -113,12 +118,14 @@ def fits(tensors: Tensors, classes: int, dim: int | None) -> bool:
     return found.pop("temperature", (1,)) == (1,) and found in (shapes, *with_kept)
 
 
-def _calibrated(joint: torch.Tensor, blended: torch.Tensor, keeping: Tensors, val: torch.Tensor) -> Tensors:
+def _calibrated(
+    joint: torch.Tensor, blended: torch.Tensor, keeping: Tensors, val: torch.Tensor, grouped_pairs: int
+) -> Tensors:
     """The temperature, if images have one class. joint, blended: scores (N, K) of models that have not seen `val`."""
     if val.dim() > 1 or not len(val):
         return {}
     logits = _keep_classes(joint, blended, keeping["kept"], keeping["doubt"]) if keeping else blended
-    return {"temperature": torch.tensor([confidence(logits, val).temperature()])}
+    return {"temperature": torch.tensor([confidence(logits, val, grouped_pairs).temperature()])}
 
 
 def _keeping(

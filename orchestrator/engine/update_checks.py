@@ -86,10 +86,16 @@ def _impossible_doubt(result: ClientResult, task: OpenTask, descriptions: Iterab
         return "the margins are not one for each test image"
     if (sums := result.doubt) is None:
         return ""
-    described = [d.clients[c] for d in descriptions if d.site == task.site for c in task.clients if c in d.clients]
+    of_site = [d.clients for d in descriptions if d.site == task.site]
+    described = [clients[c] for clients in of_site for c in task.clients if c in clients]
     counted = max(sums.validation.images, sums.certifying.answered(), sum(sums.distances.values()))
     most = 2 * sum(split.val for split in described)  # a site that cannot record its split may find new images
-    return "the sums are of more validation images than the clients have" if counted > most else ""
+    if counted > most:
+        return "the sums are of more validation images than the clients have"
+    pairs = sums.validation.grouped_pairs
+    if pairs and pairs > 2 * counted * sum(split.val for clients in of_site for split in clients.values()):
+        return "the sums are of more pairs of validation images than the clients have"
+    return ""
 
 
 def unusable_personal_model(result: ClientResult, task: OpenTask, run: str) -> str:

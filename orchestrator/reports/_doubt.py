@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from quorate.orchestrator.formatting import listed, percent
 from quorate.orchestrator.reports._tables import Row, Rows
 from quorate.schemas._doubt import CERTAINTY, Answered, Reliability
+from quorate.schemas.class_scores import _units
 
 LARGE_GAP = 0.05
 """Between confidence and accuracy. A run warns of a larger one, unless chance explains it."""
@@ -21,7 +22,8 @@ MEANING = (
 def sentences(found: Reliability) -> Iterator[str]:
     """On probabilities that mislead, and on the error rate if one is named."""
     if found.confidence is not None and found.accuracy is not None:
-        chance = 2 * math.sqrt(max(share * (1 - share) for share in (found.confidence, found.accuracy)) / found.images)
+        units = _units(found.images, found.grouped_pairs)
+        chance = 2 * math.sqrt(max(share * (1 - share) for share in (found.confidence, found.accuracy)) / units)
         if abs(found.confidence - found.accuracy) > max(LARGE_GAP, chance):
             yield (
                 f"the probabilities mislead: on the test images the confidence is {percent(found.confidence)} and the "
@@ -49,8 +51,9 @@ def details(found: Reliability, most: int) -> Iterator[Rows]:
     if found.confidence is not None:
         shares = (found.accuracy, found.confidence, found.uncalibrated, found.unfamiliar)
         head = ("temperature", "accuracy", "confidence", "uncalibrated", "unfamiliar")
+        worth = f" (worth {_units(found.images, found.grouped_pairs):,.0f} independent)" if found.grouped_pairs else ""
         yield Rows(
-            f"calibration and flags on {found.images:,} test images, in %",
+            f"calibration and flags on {found.images:,} test images{worth}, in %",
             head,
             [(f"{found.temperature:g}", *(percent(s, "") for s in shares))],
         )

@@ -119,6 +119,6 @@ def _notes(model: Classifier) -> Iterator[str]:
     if facts.client is None and facts.inner_blocks:
         yield "this model is for the owners that trained it; at another site, use quorate adapt or --group visitors"
     if "unfamiliar" not in model._flags.names:
-        yield "this model has no flag for unfamiliar images (a new run of logistic on 100 or more images has one)"
+        yield "this model has no flag for unfamiliar images (a new logistic run on 100 images or patients has one)"
     if facts.doubt and facts.doubt.why_no_promise:
         yield f"this model is unsure of every image: {facts.doubt.why_no_promise}"

@@ -14,12 +14,13 @@ from quorate.schemas.experiment import Data
 from quorate.schemas.names import matching_name
 from quorate.schemas.objective import IN_WORDS, Objective
 from quorate.schemas.validation_errors import suggestion
+from quorate.workers.data._shared_groups import Overlap, overlaps
 from quorate.workers.data._validation_units import ValidationUnits, validation_units
 from quorate.workers.data.group_partition import partition_groups
 from quorate.workers.data.group_split import kept_together, units_of
 from quorate.workers.data.image_contents import with_contents
 from quorate.workers.data.image_copies import with_copies
-from quorate.workers.data.images import NO_DOMAIN, Images, Indices
+from quorate.workers.data.images import NO_DOMAIN, Images, Indices, Part
 from quorate.workers.data.owner_names import owner_names
 from quorate.workers.data.train_test_split import (
     Parts,
@@ -89,6 +90,15 @@ class Owners:
         counts = Counter(group for groups in tested.values() for group in groups if group)
         most = {name: max((counts[group] for group in groups), default=1) for name, groups in tested.items()}
         return {name: count for name, count in most.items() if count > 1}
+
+    @cached_property
+    def _overlaps(self) -> dict[Part, dict[str, Overlap]]:
+        """For the validation and the test images, the overlap of each client that has groups."""
+        with_groups = [owner for owner in self.clients.values() if owner.images.groups]
+        return {
+            "val": overlaps({o.name: [o.images.groups[i] for i in o.parts.val.tolist()] for o in with_groups}),
+            "test": overlaps({o.name: [o.images.groups[i] for i in o.parts.test.tolist()] for o in with_groups}),
+        }
 
     @cached_property
     def _validation_units(self) -> ValidationUnits:

@@ -8,8 +8,10 @@ import torch
 from quorate.schemas._doubt import BINS_PER_DOUBLING, LAST_BIN, Bins, Margins, PooledDoubt
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.messages import ClientResult
+from quorate.workers.data._shared_groups import Overlap
 from quorate.workers.data.owners import Owners
 from quorate.workers.execution._certifying import certifying_places
+from quorate.workers.execution._pairing import grouped_pairs
 from quorate.workers.execution.evaluation import Evaluation, Scored
 from quorate.workers.inference._temperature import confidence
 
@@ -29,13 +31,29 @@ def with_doubt(
 def _pooled(clients: Sequence[Evaluation], owners: Owners, experiment: Experiment) -> PooledDoubt:
     val, test = [c.val for c in clients], [c.test for c in clients]
     certifying = [c.val._take(certifying_places(c.owner, owners)) for c in clients if experiment.evaluate.error_rate]
+    val_overlaps, test_overlaps = (
+        [shared[c.owner.name] for c in clients if c.owner.name in shared]
+        for shared in (owners._overlaps["val"], owners._overlaps["test"])
+    )
     return PooledDoubt(
-        validation=confidence(*_joined(val)),
-        test=confidence(*_joined(test)),
+        validation=confidence(*_joined(val), _pairs(val, val_overlaps)),
+        test=confidence(*_joined(test), _pairs(test, test_overlaps)),
         distances=_distances(val),
         test_distances=_distances(test),
         certifying=_margins(certifying) if certifying else Margins(),
+        repeats=_repeats(val, val_overlaps),
     )
+
+
+def _pairs(parts: Iterable[Scored], overlaps: Iterable[Overlap]) -> int:
+    """The pairs of images in one unit: within these owners, and with others."""
+    return sum(grouped_pairs(part.unit_numbers) for part in parts) + sum(overlap.pairs for overlap in overlaps)
+
+
+def _repeats(parts: Sequence[Scored], overlaps: Iterable[Overlap]) -> int:
+    """The images besides the first of each unit."""
+    new = sum(len(set(part.unit_numbers.tolist())) for part in parts) - sum(overlap.groups for overlap in overlaps)
+    return sum(len(part.y) for part in parts) - max(0, new)  # copies can join groups, and images can go missing
 
 
 def _margins(parts: Sequence[Scored]) -> Margins:
