@@ -4,13 +4,19 @@ import torch
 
 from quorate.schemas._paired import Paired
 from quorate.workers.data.group_split import units_of
+from quorate.workers.data.images import Indices
 from quorate.workers.data.owners import Owner
 
 
 def units_in_test(owner: Owner) -> torch.Tensor:
     """For each test image a number that it shares with its group and its copies: int64 (N,), below N."""
+    return units_in(owner, owner.parts.test)
+
+
+def units_in(owner: Owner, part: Indices) -> torch.Tensor:
+    """As `units_in_test`, for any of an owner's images."""
     numbers: dict[str, int] = {}
-    keys = units_of(owner.images.take(owner.parts.test))
+    keys = units_of(owner.images.take(part))
     return torch.tensor([numbers.setdefault(key, len(numbers)) for key in keys], dtype=torch.int64)
 
 

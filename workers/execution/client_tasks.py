@@ -28,7 +28,7 @@ from quorate.workers.device import CPU
 from quorate.workers.execution._certifying import choosing_places
 from quorate.workers.execution._copy_search import CopySearch
 from quorate.workers.execution._doubt_sums import with_doubt
-from quorate.workers.execution._pairing import units_in_test
+from quorate.workers.execution._pairing import units_in, units_in_test
 from quorate.workers.execution._questions import Questions
 from quorate.workers.execution._ready import Ready, finite, result_of
 from quorate.workers.execution.blob_client import BlobClient
@@ -268,7 +268,7 @@ class ClientTask:
         boxes: list[Any] = [box for box in (model, first) if hasattr(box, "queries")]  # black boxes
         queries = sum(box.queries for box in boxes)
         test, val = (self._score(model, examples, part, self._distance) for part in (owner.parts.test, owner.parts.val))
-        test = replace(test, units=units_in_test(owner))
+        test, val = replace(test, units=units_in_test(owner)), replace(val, units=units_in(owner, owner.parts.val))
         earlier = None if first is None else self._score(first, examples, owner.parts.test)
         if boxes:
             metrics["queries"] = float(sum(box.queries for box in boxes) - queries)

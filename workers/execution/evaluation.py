@@ -148,7 +148,8 @@ def compare(
     personal: Tensors = {}
     if spec.personal:
         joint = _scores(found.val.logits, val.y).nan_to_num(0, 0, 0) if len(val) else own.validation
-        personal = adapt(joint, own if cached else None, train.y, val.y, balanced)
+        repeated = grouped_pairs(found.val.unit_numbers)
+        personal = adapt(joint, own if cached else None, train.y, val.y, balanced, grouped_pairs=repeated)
     if not len(test) or not found.zero_shot:
         return Comparison(None, personal, None, head=own.head)
     models = {"zero_shot": found.zero_shot, "joint": found.test, "alone": _scored(own.head(test.x), test.y)}
