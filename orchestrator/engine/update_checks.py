@@ -11,7 +11,7 @@ import torch
 from quorate.infra.blobs import BlobStore
 from quorate.orchestrator.storage import keys, personal_models
 from quorate.schemas.errors import BlobCorrupt, BlobMissing, CodecError
-from quorate.schemas.messages import OWN, BlobRef, ClientResult, Description, Rejected
+from quorate.schemas.messages import OWN, BlobRef, ClientResult, Description, Rejected, Split
 from quorate.schemas.run_records import OpenTask
 from quorate.workers.pipeline import Codec, open_update
 from quorate.workers.tensors import Tensors, is_finite, norm, size
@@ -86,11 +86,21 @@ def _impossible_doubt(result: ClientResult, task: OpenTask, descriptions: Iterab
         return "the margins are not one for each test image"
     if (sums := result.doubt) is None:
         return ""
-    described = [d.clients[c] for d in descriptions if d.site == task.site for c in task.clients if c in d.clients]
+    of_site = [d.clients for d in descriptions if d.site == task.site]
+    described = [clients[c] for clients in of_site for c in task.clients if c in clients]
     counted = max(sums.validation.images, sums.certifying.answered(), sum(sums.distances.values()))
-    # A site that cannot record its split may find new images.
-    most = 2 * sum(split.val + split.cross_validated for split in described)
-    return "the sums are of more validation images than the clients have" if counted > most else ""
+    most = 2 * sum(map(_calibrating, described))  # a site that cannot record its split may find new images
+    if counted > most:
+        return "the sums are of more validation images than the clients have"
+    pairs = sums.validation.grouped_pairs
+    if pairs and pairs > 2 * counted * sum(_calibrating(split) for clients in of_site for split in clients.values()):
+        return "the sums are of more pairs of validation images than the clients have"
+    return ""
+
+
+def _calibrating(split: Split) -> int:
+    """The most images of a client that can calibrate the model."""
+    return split.val + split.cross_validated
 
 
 def unusable_personal_model(result: ClientResult, task: OpenTask, run: str) -> str:

@@ -14,12 +14,13 @@ from quorate.schemas.experiment import Data
 from quorate.schemas.names import matching_name
 from quorate.schemas.objective import IN_WORDS, Objective
 from quorate.schemas.validation_errors import suggestion
+from quorate.workers.data._shared_groups import Overlap, overlaps
 from quorate.workers.data._validation_units import ValidationUnits, validation_units
 from quorate.workers.data.group_partition import partition_groups
 from quorate.workers.data.group_split import kept_together, units_of
 from quorate.workers.data.image_contents import with_contents
 from quorate.workers.data.image_copies import with_copies
-from quorate.workers.data.images import NO_DOMAIN, Images, Indices
+from quorate.workers.data.images import NO_DOMAIN, Images, Indices, Part
 from quorate.workers.data.owner_names import owner_names
 from quorate.workers.data.train_test_split import (
     Parts,
@@ -90,6 +91,17 @@ class Owners:
         counts = Counter(group for groups in tested.values() for group in groups if group)
         most = {name: max((counts[group] for group in groups), default=1) for name, groups in tested.items()}
         return {name: count for name, count in most.items() if count > 1}
+
+    @cached_property
+    def _overlaps(self) -> dict[Part, dict[str, Overlap]]:
+        """The overlap of each client with groups, for the images that calibrate the model and those that test that."""
+        found: dict[Part, dict[str, list[str]]] = {"val": {}, "test": {}}
+        for name, owner in self.clients.items():
+            if groups := owner.images.groups:
+                val = owner.parts.folds[0] if owner.parts.folds else owner.parts.val
+                found["val"][name] = [groups[i] for i in val.tolist()]
+                found["test"][name] = [groups[i] for i in np.setdiff1d(owner.parts.tested, val).tolist()]
+        return {part: overlaps(groups) for part, groups in found.items()}
 
     @cached_property
     def _validation_units(self) -> ValidationUnits:
