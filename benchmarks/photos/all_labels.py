@@ -1,0 +1,97 @@
+"""What `use_all_labels` gains: the tables of docs/cross-validation.md. No setting was chosen on these figures."""
+
+import random
+import shutil
+from collections import defaultdict
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import chdir
+from itertools import product
+from pathlib import Path
+from statistics import fmean
+from tempfile import TemporaryDirectory
+
+import click
+
+import quorate
+from benchmarks import markdown
+from benchmarks.photos.experiments import LAST_ONLY
+from quorate.infra import logs
+
+SHUFFLES, OUTER_FOLDS = 5, 5
+EPSILONS, SEEDS = (1, 3, 8), 3
+ARMS = {"60/20/20": False, "all labels": True}
+
+Figures = Iterator[tuple[str, float]]
+"""Shares by the name of their row."""
+
+
+@click.command()
+@click.argument("sets", nargs=-1, required=True, type=click.Path(exists=True, resolve_path=True, path_type=Path))
+@click.option("--private", is_flag=True, help="Measure privacy per image, on the runs' own test images.")
+def main(sets: tuple[Path, ...], private: bool) -> None:
+    """Each of SETS is a folder OWNER/CLASS/IMAGE, or with --private any that `quorate init` reads."""
+    logs.set_up_library()
+    rows = defaultdict[str, list[float]](list)
+    for images in sets:
+        found = defaultdict[str, list[float]](list)
+        for row, share in with_privacy(images) if private else on_outside_images(images):
+            found[row].append(share)
+        for row, shares in sorted(found.items()):
+            rows[row].append(100 * fmean(shares))
+        click.echo(f"{images.name}: { ({row: round(cells[-1], 1) for row, cells in rows.items()}) }", err=True)
+    cells = [[row, *(f"{value:.1f}" for value in (*values, fmean(values)))] for row, values in rows.items()]
+    click.echo(markdown.table(["", *(images.name for images in sets), "mean"], cells))
+
+
+def on_outside_images(images: Path) -> Figures:
+    """Each fifth of each shuffle is kept outside of the run's folder in turn. The first one also gets the verdict."""
+    for shuffle, fold in product(range(SHUFFLES), range(OUTER_FOLDS)):
+        files = sorted(images.glob("*/*/*"))
+        random.Random(shuffle).shuffle(files)
+        outside = files[fold::OUTER_FOLDS]
+        with TemporaryDirectory(prefix="quorate-bench-") as folder, chdir(folder):
+            shutil.copytree(images, "images")
+            for file in outside:
+                Path("images", file.relative_to(images)).unlink()
+            experiment = quorate.init("images", verbose=False)
+            for arm, uses_all in ARMS.items():
+                changes = {"evaluate": {"every": 0} if fold == 0 else LAST_ONLY, "use_all_labels": uses_all}
+                result = quorate.run(experiment, seed=shuffle, verbose=False, **changes)
+                yield from ((f"{row}: {arm}", share) for row, share in _figures(result, outside))
+
+
+def _figures(result: quorate.Result, outside: Sequence[Path]) -> Figures:
+    by_owner = defaultdict[str, list[Path]](list)
+    for file in outside:
+        by_owner[file.parent.parent.name].append(file)
+    answers = dict(zip(outside, result.answers(outside), strict=True))
+    yield "accuracy on outside images", _accuracy(by_owner, answers)
+    yield "accuracy in the report", result.accuracy
+    yield "outside images flagged as unfamiliar", fmean(bool(answer["unfamiliar"]) for answer in answers.values())
+    right = fmean(answer["class"] == file.parent.name for file, answer in answers.items())
+    yield "confidence minus accuracy outside", fmean(answer["probability"] for answer in answers.values()) - right
+    if benefit := result.details.benefit:
+        yield "margin of the first question", benefit.own_images.mean.margin
+        yield "first question decided", abs(benefit.own_images.mean.sign)
+        personal = {}
+        for owner, files in by_owner.items():
+            personal |= dict(zip(files, quorate.load(result.folder, client=f"{owner}-0").answers(files), strict=True))
+        yield "personal minus joint outside", _accuracy(by_owner, personal) - _accuracy(by_owner, answers)
+
+
+def _accuracy(by_owner: Mapping[str, Sequence[Path]], answers: Mapping[Path, Mapping[str, object]]) -> float:
+    return fmean(fmean(answers[file]["class"] == file.parent.name for file in files) for files in by_owner.values())
+
+
+def with_privacy(images: Path) -> Figures:
+    """Both arms test on the same images. There are no masks, so each owner adds the whole noise."""
+    with TemporaryDirectory(prefix="quorate-bench-") as folder, chdir(folder):
+        experiment = quorate.init(images, verbose=False)
+        for epsilon, seed, (arm, uses_all) in product(EPSILONS, range(SEEDS), ARMS.items()):
+            changes = {"privacy": {"epsilon": epsilon, "unit": "image"}, "evaluate": LAST_ONLY, "seed": seed}
+            result = quorate.run(experiment, use_all_labels=uses_all, verbose=False, **changes)
+            yield f"epsilon {epsilon}: {arm}", result.accuracy
+
+
+if __name__ == "__main__":
+    main()
