@@ -176,6 +176,7 @@ MOVED = {
     "workers.data.table": "workers.data.image_tables",
     "workers.distillation": "workers.methods._distillation",
     "workers.execute": "workers.execution.worker",
+    "workers.execution.evaluation": "workers.execution.owner_scores workers.execution.alone",
     "workers.failure": "workers.execution.failures",
     "workers.fedopt": "workers.methods._fedopt",
     "workers.job": "workers.execution.client_tasks",

@@ -17,9 +17,9 @@ _by_file: dict[str, dict[object, Any]] = {}
 def _shared_fits(request: pytest.FixtureRequest) -> None:
     if "sweep" not in request.fixturenames and request.path.name not in FILES:
         return
-    from quorate.workers.execution import evaluation  # only here, because it imports torch
+    from quorate.workers.execution import alone  # only here, because it imports torch
 
-    fit, fitted = evaluation.fit_alone, _by_file.setdefault(request.path.name, {})
+    fit, fitted = alone.fit_alone, _by_file.setdefault(request.path.name, {})
 
     def fit_once(train: Any, val: Any, zero_shot: Any, **options: Any) -> Any:
         tensors = (train.x, train.y, val.x, val.y, zero_shot)
@@ -28,4 +28,4 @@ def _shared_fits(request: pytest.FixtureRequest) -> None:
             fitted[key] = fit(train, val, zero_shot, **options)
         return fitted[key]
 
-    request.getfixturevalue("monkeypatch").setattr(evaluation, "fit_alone", fit_once)
+    request.getfixturevalue("monkeypatch").setattr(alone, "fit_alone", fit_once)

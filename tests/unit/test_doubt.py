@@ -21,7 +21,7 @@ from quorate.schemas.evaluations import Evaluations
 from quorate.schemas.messages import ClientResult, Description, Manifest, Split, to_loop
 from quorate.schemas.run_records import Event, OpenTask
 from quorate.workers.execution._doubt_sums import _bins, _margins
-from quorate.workers.execution.evaluation import Scored
+from quorate.workers.execution.owner_scores import Scored
 from quorate.workers.inference._familiar import distance_of, outline
 from quorate.workers.inference._flags import Flags
 from quorate.workers.inference._temperature import confidence

@@ -7,10 +7,12 @@ import numpy as np
 import pytest
 import torch
 
+from benchmarks import false_claims
 from quorate.orchestrator.reports.confidence_intervals import _grouped_wilson, wilson
-from quorate.schemas._paired import difference
+from quorate.schemas._paired import difference, of_folds
 from quorate.schemas.benefit import Baselines
 from quorate.schemas.evaluations import Evaluations
+from quorate.workers.execution import owner_scores
 from quorate.workers.execution._pairing import grouped_pairs, paired
 from quorate.workers.own_model import image_weights
 
@@ -89,3 +91,38 @@ def test_more_frames_of_the_same_patients_change_no_interval():
         assert difference([pair], z=1).margin == pytest.approx(5**0.5 / 5)
         assert (pair.before, pair.after) == (0.4, 0.6)
     assert _grouped_wilson(0.6, 125, grouped_pairs(frames[2])) == pytest.approx(wilson(3, 5))
+
+
+def cross_validated(draw, patients, most_frames):
+    """Two ridge regressions on labels without signal, each with features of its own, trained again for each fold."""
+    units = np.repeat(np.arange(patients), draw.integers(1, most_frames + 1, patients))
+    y = draw.choice([-1.0, 1.0], patients)[units]
+
+    def right():
+        x = draw.normal(size=(patients, 20))[units] + 0.3 * draw.normal(size=(len(units), 20))
+        found = np.zeros(len(units))
+        for fold in (units % 5 == k for k in range(5)):
+            found[fold] = x[fold] @ np.linalg.solve(x[~fold].T @ x[~fold] + 100 * np.eye(20), x[~fold].T @ y[~fold])
+        return torch.from_numpy(found * y > 0)
+
+    return paired(right(), right(), torch.from_numpy(units))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("patients", "most_frames"), [(200, 1), (100, 6)])
+def test_folds_that_share_training_images_need_their_wider_intervals(patients, most_frames):
+    draw = np.random.default_rng(0)
+    pairs = [cross_validated(draw, patients, most_frames) for _ in range(1000)]
+    plain, widened = (sum(abs(difference([p], 1.96).sign) for p in found) for found in (pairs, map(of_folds, pairs)))
+    assert widened <= 0.05 * len(pairs) < plain
+
+
+@pytest.mark.slow
+def test_the_simulation_of_whole_runs_claims_nothing_and_doubles_the_variance(monkeypatch):
+    world = false_claims.World(owners=2, patients=20, most_frames=3, signal=0.0)
+    widened = false_claims.verdict(world, seed=0)
+    monkeypatch.setattr(owner_scores, "of_folds", lambda pair: pair)
+    plain = false_claims.verdict(world, seed=0)
+    assert not false_claims.claims(widened)
+    for name in ("own_images", "equal_classes", "other_owners", "personal"):
+        assert 1.2 < getattr(widened, name).mean.margin / getattr(plain, name).mean.margin <= 2**0.5

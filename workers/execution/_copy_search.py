@@ -36,7 +36,7 @@ from quorate.workers.data._near_copies import (
 from quorate.workers.data.owners import Owner
 from quorate.workers.data.path_list import PathList
 from quorate.workers.data.thumbnails import _OUTLINE_SIDE, BATCH, Thumbnails
-from quorate.workers.execution.evaluation import Evaluation
+from quorate.workers.execution.owner_scores import Evaluation
 from quorate.workers.execution.resources import Resources
 from quorate.workers.method import Method
 from quorate.workers.own_model import OutOfTime

@@ -12,7 +12,7 @@ from quorate.workers.data._shared_groups import Overlap
 from quorate.workers.data.owners import Owners
 from quorate.workers.execution._certifying import certifying_places
 from quorate.workers.execution._pairing import grouped_pairs
-from quorate.workers.execution.evaluation import Evaluation, Scored
+from quorate.workers.execution.owner_scores import Evaluation, Scored
 from quorate.workers.inference._temperature import confidence
 
 

@@ -10,14 +10,12 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from random import Random
 
-import torch
-
 from quorate.schemas._paired import Asked, Paired
 from quorate.schemas.messages import _MOST_VISITING, _OWN_MODEL, ClientResult, ClientSlot, Task
 from quorate.workers.execution import _own_models
 from quorate.workers.execution.alone import Alone, compare
 from quorate.workers.execution.blob_client import BlobClient
-from quorate.workers.execution.evaluation import Evaluation
+from quorate.workers.execution.owner_scores import Evaluation
 from quorate.workers.execution.private_state import PrivateStore
 from quorate.workers.execution.resources import Resources
 from quorate.workers.method import Examples, Method
@@ -73,7 +71,9 @@ class Questions:
         """The question that `evaluate.score` names, with the baselines and the personal model."""
         client, cached = slot.client, self.method.traits.cached
         try:
-            found = compare(self._alone(client), cached=cached)
+            found = compare(
+                self.clients[client], self._features(client), self.setting, cached=cached, until=self._until
+            )
         except OutOfTime:
             self._note(client, "alone_overdue")
             return
@@ -103,14 +103,11 @@ class Questions:
 
     def _ask_third(self, client: str) -> None:
         """The joint model against the mean of the other owners' models, on the images of this client."""
-        others, found = [both for owner, both in self.visitors.items() if owner != client], self.clients[client]
+        others = [both for owner, both in self.visitors.items() if owner != client]
         if not self._has_shared_model:
             self._note(client, "no_shared_model")
         elif others:
-            alone = self._alone(client)
-            right = torch.stack([alone.scored(alone.best_of(both)).right for both in others]).double().mean(dim=0)
-            pair = found.paired(right, found.test.right)
-            self._answer(client, {"other_owners": pair.model_copy(update={"models": len(others)})})
+            self._answer(client, {"other_owners": self._alone(client).against_others(others)})
 
     def _receive(self, host: str) -> None:
         """Download the models of other sites. host: any client here, whose features they must fit."""

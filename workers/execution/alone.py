@@ -12,7 +12,7 @@ from quorate.schemas._paired import Asked, Paired
 from quorate.schemas.benefit import Baselines
 from quorate.schemas.class_scores import Predictions
 from quorate.workers.execution._pairing import grouped_pairs
-from quorate.workers.execution.evaluation import Evaluation, Scored, Turn
+from quorate.workers.execution.owner_scores import Evaluation, Scored, Turn
 from quorate.workers.execution.resources import select
 from quorate.workers.method import Examples
 from quorate.workers.objectives import log_odds
@@ -35,13 +35,13 @@ class Alone:
     until: float = math.inf
 
     def fit(self, turn: Turn, *, balanced: bool) -> OwnModel:
-        """The own model of a turn. With very few groups a turn may leave no images, and then it is zero-shot."""
+        """The own model of a turn. Without training images it has only those for validation, or is zero-shot."""
         train, val = select(self.features, turn.parts.train), select(self.features, turn.parts.val)
         zero_shot = _scores(self.setting.scale * self.setting.texts.cpu().T, train.y).T
         if len(train):
             return fit_alone(train, val, zero_shot, balanced=balanced, until=self.until)
-        padded = functional.pad(zero_shot * self.features.x[0].norm(), (0, self.features.x.shape[1] - self.setting.dim))
-        prior = Head(padded if self.setting.statistics else zero_shot, torch.zeros(len(zero_shot)))
+        width, length = self.features.x.shape[1], self.features.x[0].norm() if self.setting.statistics else 1.0
+        prior = Head(functional.pad(length * zero_shot, (0, width - self.setting.dim)), torch.zeros(len(zero_shot)))
         head = fit_alone(val, train, zero_shot, balanced=balanced, until=self.until).head if len(val) else prior
         return OwnModel(head, prior(val.x))
 
@@ -64,10 +64,15 @@ class Alone:
         logits = [model.blend(turn.test.logits, self._test(turn)) for model, turn in pairs if len(turn.test.y)]
         return Scored(torch.cat(logits), self.joint.test.y)
 
-    def best_of(self, kinds: Sequence[Sequence[Head]]) -> list[Head]:
+    def against_others(self, others: Sequence[Sequence[Sequence[Head]]]) -> Paired:
+        """The answer to the third question. others: of each other owner, the kinds of its model."""
+        right = torch.stack([self.scored(self._best_of(kinds)).right for kinds in others]).double().mean(dim=0)
+        return self.joint.paired(right, self.joint.test.right).model_copy(update={"models": len(others)})
+
+    def _best_of(self, kinds: Sequence[Sequence[Head]]) -> list[Head]:
         """For each turn, the head of the kind that gets most of its validation images right; else of the first kind.
 
-        kinds: of another owner's model, each as a head for each turn or one for all.
+        kinds: each is a head for each turn, or one for all.
         """
         best = []
         for number, turn in enumerate(self.joint.tests):
@@ -98,13 +103,20 @@ class Comparison:
     pairs: dict[Asked, Paired] = field(default_factory=dict)
     heads: list[Head] = field(default_factory=list)
 
+    @property
+    def head(self) -> Head | None:
+        """The only one in a run without folds."""
+        return self.heads[0] if self.heads else None
 
-def compare(alone: Alone, *, cached: bool) -> Comparison:
+
+def compare(
+    found: Evaluation, features: Examples, setting: Setting, *, cached: bool, until: float = math.inf
+) -> Comparison:
     """Fit the owner's own models, and its personal ones if the experiment asks for them. Raises OutOfTime.
 
-    cached: the joint model takes features as its input.
+    features: of all images of the owner. cached: the joint model takes them as its input.
     """
-    found, spec = alone.joint, alone.setting.experiment.evaluate
+    alone, spec = Alone(found, features, setting, until), setting.experiment.evaluate
     balanced, tests = spec.score != "accuracy", len(found.tests)
     turns = found.turns if spec.personal and found.turns else found.tests
     own = [alone.fit(turn, balanced=balanced) for turn in turns]

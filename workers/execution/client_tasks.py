@@ -30,8 +30,8 @@ from quorate.workers.execution._doubt_sums import with_doubt
 from quorate.workers.execution._questions import Questions
 from quorate.workers.execution._ready import Ready, finite, result_of
 from quorate.workers.execution.blob_client import BlobClient
-from quorate.workers.execution.evaluation import Evaluation, joined, pooled
 from quorate.workers.execution.failures import failure_code, is_timeout, public_message, redact_urls
+from quorate.workers.execution.owner_scores import Evaluation, joined, pooled
 from quorate.workers.execution.private_state import PrivateStore
 from quorate.workers.execution.resources import Resources, concatenate, select
 from quorate.workers.execution.scorer import Scorer

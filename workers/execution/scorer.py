@@ -9,7 +9,7 @@ from torch import nn
 from quorate.workers.data.images import Indices
 from quorate.workers.data.owners import Owner
 from quorate.workers.execution._pairing import units_in
-from quorate.workers.execution.evaluation import Scored, Turn
+from quorate.workers.execution.owner_scores import Scored, Turn
 from quorate.workers.execution.resources import select
 from quorate.workers.folds import OUTSIDE_THE_OUTLINE, next_fold
 from quorate.workers.inference._familiar import Distance, distance_of

@@ -1,0 +1,94 @@
+"""The models that `logistic` trains for cross-validation, against runs that never get the left-out images."""
+
+from dataclasses import replace
+
+import pytest
+import torch
+from torch.nn import functional
+
+from quorate.schemas.messages import ALL
+from quorate.workers import folds
+from quorate.workers.method import Client, Examples
+from quorate.workers.methods.logistic import Logistic
+from quorate.workers.tensors import generator
+from tests.support import toys
+
+CLASSES, DIM, COUNT = 3, 16, 100
+ONE = {"penalties": [0.3], "whitened_penalties": [], "priors": [0.5]}
+FOLD_OF = torch.arange(COUNT) % 5
+
+
+def drawn(count, seed, parts=1):
+    centres = torch.randn(CLASSES, parts * DIM, generator=generator(0)) * 0.5
+    y = torch.randint(CLASSES, (count,), generator=generator(seed, "y"))
+    x = 3 + centres[y] + torch.randn(count, parts * DIM, generator=generator(seed, "x"))
+    return Examples(functional.normalize(x.view(count, parts, DIM), dim=2).flatten(1), y)
+
+
+def trained(train, fold_of=None, val=None, versions=20, *, has_folds=True, **params):
+    """The method, its setting and its last model. The features' width says whether they have statistics."""
+    setting = toys.setting(toys.experiment(use_all_labels=has_folds), classes=CLASSES)
+    setting = replace(setting, statistics=(DIM,) * (train.x.shape[1] // DIM - 1))
+    method, val = Logistic(Logistic.Params(**params)), Examples(train.x[:0], train.y[:0]) if val is None else val
+    state, private = method.init(setting), {}
+    for version in range(versions):
+        update = method.train(Client("c", version, setting, state.tensors[ALL], train, val, private, folds=fold_of))
+        state, private = method.merge(state, {ALL: update.tensors}, 1.0), update.private
+    return method, setting, state.tensors[ALL]
+
+
+def probabilities(run, without=(), parts=1):
+    method, setting, model = run
+    module = method.restore(setting, ALL, method.without(model, without) if without else model)
+    return module.requires_grad_(False)(drawn(300, 7, parts).x).softmax(dim=1)
+
+
+def test_the_delivered_model_is_the_regression_on_all_images():
+    train = drawn(COUNT, 1)
+    with_folds, plain = trained(train, FOLD_OF, **ONE), trained(train, has_folds=False, **ONE)
+    assert (probabilities(with_folds) - probabilities(plain)).abs().max() < 1e-4
+
+
+def test_a_model_without_two_folds_is_nearly_the_regression_on_the_other_three():
+    """Only the scale of the penalty comes from the features of all images."""
+    train, others = drawn(COUNT, 1), FOLD_OF < 3
+    left_out = probabilities(trained(train, FOLD_OF, **ONE), without=(3, 4))
+    plain = probabilities(trained(Examples(train.x[others], train.y[others]), has_folds=False, **ONE))
+    everything = probabilities(trained(train, has_folds=False, **ONE))
+    assert (left_out - plain).abs().max() < 0.02
+    assert (everything - plain).abs().max() > 0.1
+
+
+@pytest.mark.parametrize("parts", [1, pytest.param(3, marks=pytest.mark.slow)])
+def test_no_label_of_a_fold_has_any_part_in_the_model_that_it_tests(parts):
+    """Neither in its weights nor in the choice of its settings. The labels do change every other model."""
+    train = drawn(COUNT, 1, parts)
+    changed = Examples(train.x, torch.where(FOLD_OF == 2, (train.y + 1) % CLASSES, train.y))
+    one, other = (trained(examples, FOLD_OF, versions=6) for examples in (train, changed))
+    assert torch.equal(probabilities(one, (2,), parts), probabilities(other, (2,), parts))
+    for without in ((), (0,), (1,), (3,), (4,)):
+        assert (probabilities(one, without, parts) - probabilities(other, without, parts)).abs().max() > 0.05
+
+
+def test_the_folds_choose_a_strong_penalty_for_random_labels_and_a_weak_one_for_clear_ones():
+    params = ONE | {"penalties": [30.0, 0.003], "priors": [0]}
+    train = drawn(COUNT, 1)
+    for labels, penalty in ((train.y, 0.003), (drawn(COUNT, 2).y, 30.0)):
+        clear = Examples(train.x + 0.3 * functional.one_hot(train.y, DIM), labels)
+        method, _, model = trained(clear, FOLD_OF, versions=8, **params)
+        chosen = [found["solver.chosen"][0] for found in (model, *(method.without(model, [k]) for k in range(5)))]
+        assert chosen == pytest.approx([penalty] * 6)
+
+
+def test_a_client_without_folds_trains_all_models_and_chooses_with_its_validation_images():
+    train, val = drawn(COUNT, 1), drawn(40, 2)
+    with_folds, plain = trained(train, None, val, 6), trained(train, None, val, 6, has_folds=False)
+    for without in ((), (1,)):
+        assert (probabilities(with_folds, without) - probabilities(plain)).abs().max() < 1e-4
+
+
+def test_each_fold_is_left_out_by_two_models_and_chooses_only_with_these():
+    numbers = torch.arange(folds.VALIDATION + 1)
+    assert (~folds.learns(numbers)).sum(dim=1).tolist() == [2, 2, 2, 2, 2, 0, 6]
+    assert not (folds.votes(numbers).amax(dim=1).bool() & folds.learns(numbers)).any()
+    assert folds.votes(numbers).sum(dim=2)[2].tolist() == [1, 0, 1, 0, 1, 0]  # the delivered model, and both neighbours

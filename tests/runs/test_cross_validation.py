@@ -1,0 +1,182 @@
+"""Runs with `use_all_labels`: in a simulation, at sites, and beside the commands that use their models."""
+
+import json
+from pathlib import Path
+
+import numpy as np
+import pytest
+from PIL import Image
+
+import quorate
+from quorate.infra.formats.yaml_files import Document
+from quorate.orchestrator.experiment.loader import parse_experiment, plan
+from quorate.schemas.errors import ConfigError
+from quorate.schemas.experiment import Setting
+from quorate.workers.execution.resources import Resources
+from quorate.workers.governance.approvals import Approvals, experiment_hash
+from tests.support import late_site
+from tests.support.crashes import assert_survives_crashes
+from tests.support.objectives import command
+from tests.support.site_federation import TOY, Federation, ledger_of
+from tests.support.small_runs import QUORUM, SLOW, small
+from tests.support.toys import experiment, paint
+
+ALL_LABELS = {"method": {"name": "logistic"}, "use_all_labels": True}
+ROUNDS = {"versions": 2, "in_flight": 2, "quorum": 2, "floor": 2, "max_staleness": 0, "staleness": {"name": "constant"}}
+PIXELS = "benchmarks.point_data:Pixels"
+AT_SITES = ALL_LABELS | {"rounds": ROUNDS}
+
+
+@pytest.fixture(autouse=True)
+def folder(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+
+
+def noise(root, count=40):
+    """Two owners whose labels say nothing about their pictures, so only a model that has seen one gets it right."""
+    draw = np.random.default_rng(0)
+    for i in range(2 * count):
+        file = Path(root, "ab"[i % 2], ("circle", "square")[i // 2 % 2], f"{i}.png")
+        file.parent.mkdir(parents=True, exist_ok=True)
+        Image.fromarray(draw.integers(0, 256, (8, 8), dtype="u1")).save(file)
+    return root
+
+
+def run(name, root, **changes):
+    asked = {"name": name, "data": {"params": {"root": root}, "partition": "by_domain"}, "model": {"backbone": PIXELS}}
+    return quorate.run(asked | ALL_LABELS | {"rounds": ROUNDS | {"versions": 6}}, verbose=False, **changes)
+
+
+def images_tested(outcome):
+    return {e.client: e.facts["examples"] for e in outcome.events if e.event == "evaluated"}
+
+
+@pytest.mark.slow
+def test_no_score_comes_from_a_model_that_has_learned_the_image():
+    method = {"name": "logistic", "params": {"penalties": [1e-4], "whitened_penalties": [], "priors": [0]}}
+    result = run("memory", noise("images", 24), method=method, evaluate={"personal": True}, rounds={"versions": 15})
+    known = quorate.evaluate(result, "images")
+    assert known.scores.accuracy.value > 0.9 and len(known.seen.images) == 48 and known.unseen is None
+    mean = result.details.benefit.mean
+    assert max(mean.joint, mean.alone, mean.personal, result.details.reliability.accuracy) < 0.7
+    assert sum(c.images for c in result.details.classes) == 48 and result.details.cross_validated == ("a-0", "b-0")
+    assert result.details.best is None and "the scores are cross-validated" in result.verdicts[0]
+    pictures = result._pictures(True)
+    assert sum(picture.is_right for picture in pictures) <= 8 and "without the fold" in pictures[0].model
+
+
+@pytest.mark.slow
+def test_commands_know_what_the_delivered_model_has_learned():
+    tiny = {"model": {"backbone": "tiny"}}
+    run("first", noise("images", 20), **tiny)
+    run("split", "images", use_all_labels=False, evaluate={"alone": False}, **tiny)
+    assert "not comparable" in " ".join(command("compare", "first", "split").split())
+    noise("images", 30)
+    second = run("second", "images", start_from="first", **tiny)
+    assert sum(c.images for c in second.details.classes) == 20 and second.details.change.mean.margin
+    command("export", "second", "--to", "exported")
+    assert "Which model do the scores describe?" in Path("exported/README.md").read_text()
+    assert len(quorate.evaluate("exported", "images").seen.images) == 60
+
+
+@pytest.mark.slow
+def test_an_error_rate_is_certified_on_images_outside_the_folds():
+    paint(Path("images"), domains=("flat", "noisy"), per_class=25)
+    found = run("sure", "images", model={"backbone": TOY}, evaluate={"error_rate": 0.2, "alone": False}).details
+    assert found.reliability.certifying == 30 and sum(c.images for c in found.classes) == 120
+
+
+@pytest.mark.parametrize(
+    "changes",
+    [{"method": "fedavg"}, {"evaluate": {"patience": 2}}, {"evaluate": {"thresholds": True}}, {"defaults": "0.3"}],
+)
+def test_the_key_has_no_effect_where_a_run_needs_its_split(changes):
+    asked = {"name": "x", "sites": ["a"]} | ALL_LABELS
+    assert parse_experiment(Document(asked, "x"), Path()).use_all_labels
+    parsed = parse_experiment(Document(asked | changes, "x"), Path())
+    assert "use_all_labels" not in parsed.model_dump()
+    with pytest.raises(ConfigError, match="leave out use_all_labels"):
+        plan(parsed.with_all_labels(True))
+
+
+@pytest.mark.slow
+def test_an_owner_with_one_or_two_patients_is_compared_too():
+    paint(Path("images"), domains=("flat", "noisy", "striped"))
+    patients = {"flat": 1, "noisy": 2, "striped": 10}
+    rows = [f"{f},{f.parent.name},{f.parts[1]},{f.parts[1]}{int(f.stem) % patients[f.parts[1]]}"
+            for f in Path("images").rglob("*.png")]  # fmt: skip
+    Path("images.csv").write_text("\n".join(["path,label,domain,group", *rows]))
+    data = {"name": "csv", "params": {"file": "images.csv", "columns": {"group": "group"}}, "partition": "by_domain"}
+    asked = {"name": "few", "data": data, "model": {"backbone": TOY}, "evaluate": {"personal": True}} | ALL_LABELS
+    benefit = quorate.run(asked, rounds={"versions": 3}, verbose=False).details.benefit
+    assert len(benefit.clients) == 3 and benefit.clients["flat-0"].margin > benefit.clients["striped-0"].margin
+
+
+@pytest.mark.slow
+def test_a_run_with_late_owners_ends_the_same_after_a_crash(tmp_path, sweep):
+    rounds = QUORUM | {"versions": 4, "staleness": {"name": "constant"}}
+    asked = small(paint(tmp_path / "images"), rounds=rounds, simulate=SLOW, evaluate={"alone": False}, **ALL_LABELS)
+    assert_survives_crashes(asked, tmp_path, sweep, 6)
+
+
+def test_sites_test_each_image_once_and_masks_change_nothing(tmp_path):
+    federation = Federation(tmp_path)
+    plain = federation.run("plain", evaluate={"alone": False}, **AT_SITES)
+    masked = federation.run("masked", evaluate={"alone": False}, secure_aggregation=True, **AT_SITES)
+    assert images_tested(plain) == images_tested(masked) == {"north": 30, "south": 30}
+    assert (plain.tensors["all"]["weight"] - masked.tensors["all"]["weight"]).abs().max() < 1e-3
+
+
+@pytest.mark.slow
+def test_a_site_that_joins_late_gets_folds_too(tmp_path, monkeypatch):
+    monkeypatch.setattr(late_site, "ROUNDS", late_site.ROUNDS | {"staleness": {"name": "constant"}})
+    outcome = late_site.go(tmp_path, paint(tmp_path / "images"), **ALL_LABELS)
+    assert outcome.report.cross_validated == ("early.flat-0", "late.noisy-0", "late.striped-0")
+
+
+@pytest.mark.parametrize("policy", [{"cross_validation": False}, {"min_count": 2}])
+def test_a_site_whose_policy_forbids_folds_keeps_its_split(tmp_path, policy):
+    outcome = Federation(tmp_path, policy=policy).run(evaluate={"alone": False}, **AT_SITES)
+    assert images_tested(outcome) == {"north": 6, "south": 30} and outcome.report.cross_validated == ("south",)
+    weights = {json.loads(r.content["weight"]) for r in ledger_of(tmp_path / "north") if r.what == "update"}
+    assert weights == {18}
+
+
+def test_an_approval_without_the_key_keeps_the_split_and_one_that_is_revoked_stops_the_folds(tmp_path):
+    federation, approvals = Federation(tmp_path, policy={"approve": True}), Approvals(tmp_path / "north/private")
+    keys = AT_SITES | {"evaluate": {"alone": False}, "pause_s": 0}
+    asked = experiment(sites=("north", "south"), **keys)
+    approvals.folder.mkdir(parents=True)
+    approvals.approve(experiment_hash(asked.with_all_labels(False)))
+    assert images_tested(federation.run("before", **keys)) == {"north": 6, "south": 30}
+    approvals.approve(experiment_hash(asked))
+    assert images_tested(federation.run("after", **keys)) == {"north": 30, "south": 30}
+    approvals.revoke(experiment_hash(asked))
+    report = federation.run("after", **keys | {"rounds": ROUNDS | {"versions": 3}}).report
+    assert report.version == 2 and "no longer allows cross-validation" in " ".join((report.reason, *report.warnings))
+
+
+def test_with_a_site_of_an_earlier_release_all_keep_their_split(tmp_path, monkeypatch):
+    read = Resources.read_setting
+
+    def as_in_0_9(resources, ref) -> Setting:
+        if resources.site.name == "south" and b"use_all_labels" in resources.blobs.get(ref):
+            raise ConfigError("the setting is not understood: unknown key experiment.use_all_labels")
+        return read(resources, ref)
+
+    monkeypatch.setattr(Resources, "read_setting", as_in_0_9)
+    outcome = Federation(tmp_path).run(evaluate={"alone": False}, **AT_SITES)
+    assert outcome.report.status == "finished" and images_tested(outcome) == {"north": 6, "south": 6}
+    assert outcome.report.warnings == ("all owners keep the split 60/20/20: south must be upgraded for use_all_labels",)
+
+
+@pytest.mark.slow
+def test_privacy_per_image_trains_on_the_validation_images_and_tests_on_the_same_ones():
+    paint(Path("images"), domains=("flat", "noisy"), per_class=20)
+    changes = {"privacy": {"epsilon": 3, "unit": "image"}, "model": {"backbone": TOY}, "evaluate": {"alone": False}}
+    runs = (run(f"private-{uses_all}", "images", use_all_labels=uses_all, **changes) for uses_all in (True, False))
+    wide, narrow = (next(e.facts for e in result._events if e.event == "described") for result in runs)
+    assert wide["test_images"] == narrow["test_images"]
+    for owner, split in narrow["clients"].items():
+        assert wide["clients"][owner] == {"train": split["train"] + split["val"], "val": 0, "test": split["test"]}
+        assert split["val"] > 0
