@@ -101,7 +101,7 @@ class Pixels:
 
     def preprocess(self, image: Image.Image) -> torch.Tensor:
         """(3, 8, 8), about -1 to 1."""
-        grey = np.asarray(image.convert("L"), dtype=np.float32) / 127.5 - 1
+        grey = np.asarray(image.convert("L").resize((SIDE, SIDE)), dtype=np.float32) / 127.5 - 1
         return torch.from_numpy(grey).expand(3, SIDE, SIDE)
 
     def encode_images(self, batch: torch.Tensor) -> torch.Tensor:

@@ -25,7 +25,7 @@ class SplitRecord(Frozen):
 
     keys: by use, the hashes of the images' contents, names and groups. is_complete: no earlier run lacked a record.
     keeps_groups: the images have groups, and the partition kept each with one client.
-    folds: if the run cross-validates, the hashes of the contents and names of the training images in each fold.
+    folds: if the run cross-validates, the hashes of the contents, names and groups of the training images in each fold.
     """
 
     keys: dict[Use, Keys] = Field(repr=False)
@@ -35,11 +35,15 @@ class SplitRecord(Frozen):
 
 
 class EarlierRun(Frozen):
-    """The run that another one starts from. split: its record, if it was a simulation and the record was found."""
+    """The run that another one starts from. split: its record, if it was a simulation and the record was found.
+
+    has_folds: both runs cross-validate.
+    """
 
     run: Name
     seed: int = Field(ge=0)
     split: SplitRecord | None = None
+    has_folds: bool = Field(default=False, exclude_if=lambda has_folds: not has_folds)
 
 
 class SplitChanges(Frozen):

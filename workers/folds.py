@@ -6,13 +6,14 @@ fold that each of the two leaves out. So no label of a test fold has any part in
 its settings. Model 0 gets the settings that are best on all folds.
 """
 
-from collections.abc import Collection
+from collections.abc import Collection, Sequence
 
 import numpy as np
 import torch
 
 from quorate.schemas.splits import FOLDS
 from quorate.workers.data.train_test_split import Parts
+from quorate.workers.method import SOLVER
 
 MODELS = 1 + FOLDS
 
@@ -21,6 +22,13 @@ NO_FOLD, VALIDATION = FOLDS, FOLDS + 1
 
 OUTSIDE_THE_OUTLINE = (0, 1)
 """The folds that the outline of the training images leaves out: one sets the flag `unfamiliar`, and one tests it."""
+
+CHOICES = SOLVER + "fold_choices"
+"""Only the model of a cross-validated run has this tensor, with the settings that are chosen for each fold."""
+
+LEFT_OUT = SOLVER + "left_out."
+"""How the names of those tensors of version 0 begin that come from the models of an earlier run's folds. Its delivered
+model has learned from all images, so no model that is tested on them may start from it."""
 
 
 def next_fold(fold: int) -> int:
@@ -31,6 +39,11 @@ def next_fold(fold: int) -> int:
 def models_without(folds: Collection[int]) -> list[int]:
     """The models that learn from none of these folds."""
     return [1 + k for k in range(FOLDS) if set(folds) <= {k, next_fold(k), VALIDATION}]
+
+
+def left_out_name(folds: Sequence[int]) -> str:
+    """How the names of the tensors begin that a model without these folds starts with. See LEFT_OUT."""
+    return f"{LEFT_OUT}{'-'.join(map(str, folds))}."
 
 
 def fold_numbers(parts: Parts) -> torch.Tensor:

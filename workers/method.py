@@ -338,10 +338,11 @@ class Method(Plugin, ABC):
         """The model that a client is evaluated with. By default the group's model."""
         return self.restore(setting, group, incoming)
 
-    def without(self, model: Tensors, folds: Sequence[int]) -> Tensors:
+    def without(self, model: Tensors, folds: Sequence[int], *, tuned: bool = True) -> Tensors:
         """The tensors of a model that has not learned from one fold, or from that and the next.
 
-        The first fold has no part in its settings either. Only a method that `cross_validates` is asked.
+        The first fold has no part in its settings either, and without `tuned` none has. Only a method that
+        `cross_validates` is asked.
         """
         raise ConfigError(f"{type(self).__name__} cannot cross-validate", hint="set use_all_labels: false")
 

@@ -110,7 +110,7 @@ def _what_leaves(site: SiteData, owners: Owners) -> Iterator[str]:
 def _owners_after(earlier: EarlierRun, splitter: Splitter, images: Images, findings: Findings) -> Owners:
     """The owners with the split that they have in a run that starts from an earlier one."""
     images = with_contents(images)
-    record, changes = splitter.decide(images, [earlier.split or Splitter(splitter.data, earlier.seed).guess(images)])
+    record, changes = splitter.decide(images, [earlier.split or splitter.as_in(earlier).guess(images)])
     findings.warnings += starting_model.split_warnings(changes)
     return splitter.owners(images, record)
 

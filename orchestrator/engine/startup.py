@@ -6,7 +6,7 @@ A run that has a version already continues with a replay instead (engine.replay)
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
-from functools import cached_property, partial
+from functools import partial
 
 import torch
 
@@ -304,7 +304,7 @@ class Startup:
             self.journal.record("warned", self.clock.now(), 0, reason=reason)
         return replace(state, server=_earlier_classes.server_tensors(facts, agreed.classes or (), method, earlier))
 
-    @cached_property
+    @property
     def _earlier(self) -> EarlierRun | None:
         with self._failing_the_run():
             return starting_model.earlier_run(self.plan.experiment)

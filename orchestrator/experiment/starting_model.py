@@ -17,11 +17,12 @@ from quorate.schemas.errors import ConfigError, PluginError
 from quorate.schemas.experiment import Experiment, Setting
 from quorate.schemas.messages import ALL, VISITORS
 from quorate.schemas.names import reading, unknown_names
-from quorate.schemas.splits import EarlierRun, SplitChanges, SplitRecord
+from quorate.schemas.splits import FOLDS, EarlierRun, SplitChanges, SplitRecord
+from quorate.workers.folds import CHOICES, left_out_name, next_fold
 from quorate.workers.inference.adapter_file import Adapter, by_group, of_group
 from quorate.workers.method import _FAMILIAR, SOLVER, Method, State
 from quorate.workers.methods._visitors import needs_statistics
-from quorate.workers.plugins import plugin_class
+from quorate.workers.plugins import load, plugin_class
 from quorate.workers.tensors import Tensors
 
 
@@ -80,7 +81,8 @@ def earlier_run(experiment: Experiment) -> EarlierRun | None:
         return None
     adapter = read(experiment.start_from)
     split = None if experiment.sites else split_of(adapter, run_folder.find_adapter(Path(experiment.start_from)))
-    return EarlierRun(run=adapter.facts.run, seed=adapter.facts.seed, split=split)
+    facts = adapter.facts
+    return EarlierRun(run=facts.run, seed=facts.seed, split=split, has_folds=_has_folds(adapter, experiment))
 
 
 def split_of(adapter: Adapter, file: Path) -> SplitRecord | None:
@@ -105,6 +107,30 @@ def with_model(state: State, adapter: Adapter, agreed: Setting, method: Method) 
         raise ConfigError(f"start_from: the model of run {adapter.facts.run} {problem}")
     if _drops_inner_blocks(adapter, agreed.experiment, method):
         adapter = of_group(adapter, VISITORS)
+    models = _models(state, adapter, agreed, method)
+    if _has_folds(adapter, agreed.experiment):
+        models[ALL] |= _left_out(state, adapter, agreed, method)
+    return replace(state, tensors=models)
+
+
+def _has_folds(adapter: Adapter, experiment: Experiment) -> bool:
+    """Whether both runs cross-validate."""
+    return CHOICES in adapter.tensors and experiment.use_all_labels and not experiment.privacy
+
+
+def _left_out(state: State, adapter: Adapter, agreed: Setting, method: Method) -> Tensors:
+    """The earlier models of the folds: those that were tested, and those that this run's start from (see LEFT_OUT)."""
+    earlier: Method = load("quorate.workers.methods", adapter.facts.method, allowed=(agreed.experiment.method.name,))
+    found: Tensors = {}
+    for folds in (folds for fold in range(FOLDS) for folds in ((fold,), (fold, next_fold(fold)))):
+        without = replace(adapter, tensors=earlier.without(adapter.tensors, folds, tuned=len(folds) == 1))
+        model, prefix = _models(state, without, agreed, method)[ALL], left_out_name(folds)
+        found |= {prefix + n: t.clone() for n, t in model.items() if not n.startswith((SOLVER, _FAMILIAR))}
+    return found
+
+
+def _models(state: State, adapter: Adapter, agreed: Setting, method: Method) -> dict[str, Tensors]:
+    """The tensors of each group."""
     earlier, moments = by_group(adapter), tuple(filter(None, method.traits.means))
     models = {}
     for group, initial in state.tensors.items():
@@ -120,7 +146,7 @@ def with_model(state: State, adapter: Adapter, agreed: Setting, method: Method) 
             names = f"method {adapter.facts.method.name}) does not fit method {agreed.experiment.method.name}"
             raise ConfigError(f"start_from: the model of run {adapter.facts.run} ({names}: {problem}")
         models[group] = {name: found.get(name, tensor) for name, tensor in initial.items()}
-    return replace(state, tensors=models)
+    return models
 
 
 def split_warnings(changes: SplitChanges | None, site: str | None = None) -> Iterator[str]:
@@ -131,7 +157,7 @@ def split_warnings(changes: SplitChanges | None, site: str | None = None) -> Ite
     if not changes.is_complete:
         yield (
             f"start_from: the split of an earlier run is not on record{where}; if it had some of these images, and "
-            "the data have changed since, the model may have trained on this run's test images"
+            "it used all labels or the data have changed since, the model may have trained on this run's test images"
         )
     elif changes.new:
         yield (

@@ -66,6 +66,23 @@ def test_no_score_comes_from_a_model_that_has_learned_the_image():
 
 
 @pytest.mark.slow
+def test_a_later_run_tests_all_images_again_and_no_score_inherits_them():
+    """A prior of 1 with this penalty keeps what a model starts from. Version 0 has the scores of the earlier run."""
+    memory = {"penalties": [1e-4], "whitened_penalties": [], "priors": [0]}
+    changes = {"rounds": {"versions": 15}, "evaluate": {"alone": False}}
+    earlier = run("first", noise("images", 24), method={"name": "logistic", "params": memory}, **changes)
+    keeping = {"name": "logistic", "params": memory | {"penalties": [1000], "priors": [1]}}
+    for name, start in (("second", "first"), ("third", "second")):
+        later = run(name, "images", start_from=start, method=keeping, seed=3, **changes)
+        assert quorate.evaluate(later, "images").scores.accuracy.value > 0.9
+        assert sum(c.images for c in later.details.classes) == 48 and later.accuracy < 0.7
+        assert later.details.change.mean.before == pytest.approx(earlier.accuracy)
+        earlier = later
+    Path("runs/first/split.json").unlink()
+    assert run("guessed", "images", start_from="first", method=keeping, **changes).accuracy < 0.7
+
+
+@pytest.mark.slow
 def test_commands_know_what_the_delivered_model_has_learned():
     tiny = {"model": {"backbone": "tiny"}}
     run("first", noise("images", 20), **tiny)
@@ -73,7 +90,7 @@ def test_commands_know_what_the_delivered_model_has_learned():
     assert "not comparable" in " ".join(command("compare", "first", "split").split())
     noise("images", 30)
     second = run("second", "images", start_from="first", **tiny)
-    assert sum(c.images for c in second.details.classes) == 20 and second.details.change.mean.margin
+    assert sum(c.images for c in second.details.classes) == 60 and second.details.change.mean.margin
     command("export", "second", "--to", "exported")
     assert "Which model do the scores describe?" in Path("exported/README.md").read_text()
     assert len(quorate.evaluate("exported", "images").seen.images) == 60

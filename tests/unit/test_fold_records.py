@@ -89,8 +89,23 @@ def test_a_later_run_tests_only_what_the_earlier_model_has_not_learned():
     (owner,) = split(images(range(150)), FOLDING, plain)[1].clients.values()
     assert len(owner.parts.train) == 150
     assert set.union(*folds(owner)) == numbers(before, before.parts.test) | set(range(100, 150))
-    (unchanged,) = split(images(), FOLDING, split(images())[0])[1].clients.values()
-    assert len(unchanged.parts.train) == 100 and not len(unchanged.parts.tested)
+
+
+def test_after_cross_validation_images_keep_their_folds_also_with_another_seed():
+    record, first = split(images(groups=lambda i: f"p{i // 2}"))
+    before = folds(*first.clients.values())
+    later = images(range(1, 150), groups=lambda i: "p0" if i == 149 else f"p{i // 2}")
+    after = folds(*split(later, replace(FOLDING, seed=1), record)[1].clients.values())
+    assert [fold & set(range(100)) for fold in after] == [fold - {0} for fold in before]
+    assert sum(map(len, after)) == 149 and any({1, 149} <= fold for fold in after)
+
+
+def test_a_group_that_joins_images_of_two_earlier_folds_is_in_no_fold():
+    record, first = split(images())
+    one, other = (min(fold) for fold in folds(*first.clients.values())[:2])
+    later = images(groups=lambda i: "both" if i in (one, other) else "")
+    (owner,) = split(later, FOLDING, record)[1].clients.values()
+    assert len(owner.parts.train) == 100 and set.union(*folds(owner)) == set(range(100)) - {one, other}
 
 
 def test_a_later_run_without_folds_divides_the_new_images_and_trains_on_most():

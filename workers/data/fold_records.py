@@ -12,6 +12,9 @@ from quorate.workers.data.images import Images
 from quorate.workers.data.owners import Owner, Owners
 from quorate.workers.data.split_records import LEARNED_FROM, _all_images, _Image, _images_of, _units, _Uses, key_set
 
+NONE = -1
+"""In place of a fold."""
+
 
 def with_more_training(record: SplitRecord, images: Images, owners: Owners, *, keeps_val: bool) -> SplitRecord:
     """The record in which the clients train on all images, except a test split that the data give.
@@ -41,22 +44,40 @@ def drawn_folds(
 ) -> tuple[str, ...]:
     """The keys of the training images in each fold. Groups and copies stay together, and classes are spread evenly.
 
-    earlier: the records of the model that the run starts from. What it has learned from gets no fold.
-    kept: the folds so far, if the run has begun before.
+    earlier: the records of the model that the run starts from. kept: the folds so far, if the run has begun before.
     """
-    known, listed = _Uses(*earlier), _all_images(images, owners)
+    listed = _all_images(images, owners)
     units = _units(listed)
-    learned = {units[i.content] for i in listed if set(LEARNED_FROM) & {*known.of_image(i), *known.of(i.group)}}
-    folded = [image for image in listed if image.use == "train" and units[image.content] not in learned]
-    sizes, before = defaultdict[str, Sizes](Counter), _fold_of_keys(kept)
+    before = _folds_before(listed, units, earlier, _fold_of_keys(kept))
+    fixed = {unit: min(folds) for unit, folds in before.items() if len(folds) == 1 and NONE not in folds}
+    folded = [i for i in listed if i.use == "train" and (units[i.content] in fixed or not before[units[i.content]])]
+    sizes = defaultdict[str, Sizes](Counter)
     for image in folded:
         sizes[units[image.content]].update((image.stratum, (image.stratum[0], None)))
-    fixed = {units[image.content]: before[image.content] for image in folded if image.content in before}
+    fixed = {unit: fold for unit, fold in fixed.items() if unit in sizes}
     fold_of = fixed | deal(sizes, fixed, dict.fromkeys(range(FOLDS), 1 / FOLDS), generator)
     keys: list[set[str]] = [set() for _ in range(FOLDS)]
     for image in folded:
-        keys[fold_of[units[image.content]]].update((image.content, image.name))
+        keys[fold_of[units[image.content]]].update((image.content, image.name, image.group))
     return tuple("".join(sorted(fold)) for fold in keys)
+
+
+def _folds_before(
+    listed: Sequence[_Image], units: Mapping[str, str], earlier: Sequence[SplitRecord], kept: Mapping[str, int]
+) -> dict[str, set[int]]:
+    """The folds in which models have learned from the images of each unit. NONE: all models have.
+
+    Only a unit that was in one fold, or in no training, can be tested: the models of that fold have never seen it.
+    """
+    known, fold_of = _Uses(*earlier), _fold_of_keys(earlier[0].folds if len(earlier) == 1 else ())
+    found = defaultdict[str, set[int]](set)
+    for image in listed:
+        for key in (image.content if known.of(image.content) else image.name, image.group):
+            if set(LEARNED_FROM) & set(known.of(key)):
+                found[units[image.content]].add(fold_of.get(key, NONE))
+        if image.content in kept:
+            found[units[image.content]].add(kept[image.content])
+    return found
 
 
 def with_folds(owners: Owners, record: SplitRecord) -> Owners:
@@ -66,12 +87,16 @@ def with_folds(owners: Owners, record: SplitRecord) -> Owners:
     def folded(owner: Owner) -> Owner:
         keys = [i.content if known.of(i.content) else i.name for i in _images_of(owner, is_held_out=False)]
         train = owner.parts.train
-        numbers = np.array([fold_of.get(keys[i], -1) for i in train.tolist()], dtype=np.int64)
+        numbers = np.array([fold_of.get(keys[i], NONE) for i in train.tolist()], dtype=np.int64)
         folds = tuple(train[numbers == fold] for fold in range(FOLDS))
-        return replace(owner, parts=replace(owner.parts, folds=folds)) if (numbers >= 0).any() else owner
+        return replace(owner, parts=replace(owner.parts, folds=folds)) if (numbers != NONE).any() else owner
 
     return replace(owners, clients={name: folded(owner) for name, owner in owners.clients.items()})
 
 
 def _fold_of_keys(folds: Sequence[str]) -> Mapping[str, int]:
-    return {key: fold for fold, text in enumerate(folds) for key in key_set(text)}
+    """NONE for a name that images of several folds have."""
+    found: dict[str, int] = {}
+    for fold, text in enumerate(folds):
+        found |= {key: NONE if key in found else fold for key in key_set(text)}
+    return found

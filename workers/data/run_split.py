@@ -12,7 +12,7 @@ from quorate.infra.files import read_whole, write_whole
 from quorate.schemas.base import canonical, derive
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Data, Experiment
-from quorate.schemas.splits import SplitChanges, SplitRecord
+from quorate.schemas.splits import EarlierRun, SplitChanges, SplitRecord
 from quorate.workers.data.fold_records import drawn_folds, with_folds, with_more_training
 from quorate.workers.data.image_contents import with_contents
 from quorate.workers.data.images import Images
@@ -81,8 +81,11 @@ class Splitter:
 
         Copies that this run would have had to move are left in several parts, so the next run tests on none of them.
         """
-        record, _ = replace(self, uses_all_labels=False).decide(replace(images, names=(), copies=()))
-        return record.model_copy(update={"is_complete": False})
+        return self.decide(replace(images, names=(), copies=()))[0].model_copy(update={"is_complete": False})
+
+    def as_in(self, earlier: EarlierRun) -> Self:
+        """The one of an earlier run, as far as it is known."""
+        return replace(self, seed=earlier.seed, uses_all_labels=earlier.has_folds and self.uses_all_labels)
 
     def owners(self, images: Images, record: SplitRecord | None) -> Owners:
         """The owners in a run with this record. Runs of Quorate 0.3 have none."""

@@ -14,7 +14,6 @@ from typing import Any, TypeVar
 
 import structlog
 import torch
-from torch import nn
 
 from quorate.schemas.disclosure import DOUBT
 from quorate.schemas.errors import BlobCorrupt, BlobMissing, CodecError, ConfigError, DataError, Refused
@@ -265,13 +264,13 @@ class ClientTask:
         model = scorer.model(own)
         if self.setting.statistics and slot.client in self._owners.held_out:
             model = visitors_model(self.method, self.setting, self.task.group, self.incoming)
-        first = self._earlier_model if slot.client in self._owners.clients else None
-        boxes: list[Any] = [box for box in (model, first) if hasattr(box, "queries")]  # black boxes
+        first = self._earlier if slot.client in self._owners.clients else None
+        boxes: list[Any] = [box for box in (model, first and first.model({})) if hasattr(box, "queries")]  # black boxes
         queries = sum(box.queries for box in boxes)
         test, val = (scorer.scored(model, owner, examples, part) for part in (owner.parts.test, owner.parts.val))
         turns = tuple(scorer.turns(owner, examples, test))
         test = joined([turn.test for turn in turns[1:]]) or test
-        earlier = None if first is None else scorer.logits(first, examples, tested)
+        earlier = first.tested(owner, examples) if first else None
         if boxes:
             metrics["queries"] = float(sum(box.queries for box in boxes) - queries)
         if not self.resources.site and (sharing := self._owners._owners_per_group.get(slot.client)):
@@ -360,12 +359,12 @@ class ClientTask:
         return Scorer(self.method, self.setting, self.task.group, self.incoming)
 
     @cached_property
-    def _earlier_model(self) -> nn.Module | None:
+    def _earlier(self) -> Scorer | None:
         """Version 0, if the run may end here and has started from another one."""
         if not (self._may_be_last and _EARLIER in self.task.inputs):
             return None
         tensors = on_device(unpack(self.blobs.get(self.task.inputs[_EARLIER])), self.device)
-        return self.method.personal(self.setting, self.task.group, tensors, {})
+        return Scorer(self.method, self.setting, self.task.group, tensors)
 
     def _read_private(self, slot: ClientSlot) -> tuple[Tensors, dict[str, float]]:
         """A client's private state, and a metric if it is lost: the client then starts again without it."""

@@ -109,7 +109,7 @@ class RunData:
         if record := self._records.read(earlier.run) if self._records else earlier.split:
             return record
         images = self._lists.load(self._key(earlier.run, earlier.seed)) or self._read()
-        return replace(self._splitter, seed=earlier.seed).guess(images)
+        return self._splitter.as_in(earlier).guess(images)
 
     def _listed(self, *, refresh: bool) -> Images:
         images = self._lists.get(self.key, lambda: with_contents(self._read()), refresh=refresh)

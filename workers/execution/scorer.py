@@ -9,7 +9,7 @@ from torch import nn
 from quorate.workers.data.images import Indices
 from quorate.workers.data.owners import Owner
 from quorate.workers.execution._pairing import units_in
-from quorate.workers.execution.owner_scores import Scored, Turn
+from quorate.workers.execution.owner_scores import Scored, Turn, joined
 from quorate.workers.execution.resources import select
 from quorate.workers.folds import OUTSIDE_THE_OUTLINE, next_fold
 from quorate.workers.inference._familiar import Distance, distance_of
@@ -44,6 +44,11 @@ class Scorer:
         """As `logits`, with the units of the images and their distances from the training images."""
         distances = self._distance(select(examples, part).x) if self._distance else None
         return replace(self.logits(model, examples, part), units=units_in(owner, part), _distances=distances)
+
+    def tested(self, owner: Owner, examples: Examples) -> Scored:
+        """The logits for all images that an owner tests on, each from the model that has not learned from it."""
+        folds = (self.logits(self._without(k), examples, part) for k, part in enumerate(owner.parts.test_folds))
+        return joined(list(folds)) or self.logits(self._without(), examples, owner.parts.test)
 
     def turns(self, owner: Owner, examples: Examples, test: Scored) -> Iterator[Turn]:
         """The turns of `Evaluation`; none for an owner without folds. test: the delivered model on the test part."""

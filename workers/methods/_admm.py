@@ -82,7 +82,8 @@ class Penalty:
 class Regression:
     """Fits one part's head to any targets: the W with the least rho |Z W - T|^2 + penalty(W - prior W0).
 
-    It keeps a factored matrix for each penalty. gram: Z^T Z. start: W0, (K, D + 1).
+    It keeps a factored matrix for each penalty. gram: Z^T Z. start: W0, (K, D + 1). With several models, K is the
+    number of classes times that of models.
     """
 
     def __init__(
@@ -96,13 +97,10 @@ class Regression:
             self._systems.append((penalty.rho, start @ pull, torch.linalg.lu_factor_ex(matrix)))
 
     def heads(self, products: torch.Tensor, priors: Sequence[float]) -> torch.Tensor:
-        """The W of each pair of a penalty and a prior, from its Z^T T.
-
-        Both are (K * M, C, D + 1), with the M models of each class next to each other.
-        """
+        """The W of each pair of a penalty and a prior, from its Z^T T. Both are (K, C, D + 1)."""
         heads, weights = [], torch.tensor(priors, dtype=torch.float64)
         for (rho, pulled, factors), some in zip(self._systems, torch.split(products, len(priors), 1), strict=True):
-            wanted = rho * some + weights[:, None] * pulled.repeat_interleave(len(some) // len(pulled), dim=0)[:, None]
+            wanted = rho * some + weights[:, None] * pulled[:, None]
             heads.append(
                 torch.linalg.lu_solve(factors.LU, factors.pivots, wanted.flatten(0, 1).T).T.reshape(wanted.shape)
             )
@@ -149,8 +147,9 @@ class Solver:
         return [(classes, self.count, width + 1) for width in self.widths]
 
     def first_heads(self, start: Parts) -> Parts:
-        """The candidates of version 0: each is its prior. start: the heads (K, D + 1) of which priors are multiples."""
-        return [torch.stack([prior * head for _, prior in self.grid * self.models], dim=1) for head in start]
+        """The candidates of version 0: each is its prior. start: as for `Regression`; priors are its multiples."""
+        heads = (torch.stack([prior * head for _, prior in self.grid], dim=1) for head in start)
+        return [head.view(-1, self.count, head.shape[2]) for head in heads]
 
     def advance(
         self, heads: Parts, examples: Examples, places: torch.Tensor, weights: torch.Tensor, kept: Tensors,

@@ -9,12 +9,10 @@ from torch.nn import functional
 
 from quorate.schemas.splits import FOLDS
 from quorate.workers.adapters.linear import LinearHead
+from quorate.workers.folds import CHOICES, left_out_name, next_fold
 from quorate.workers.method import INNER, SOLVER
 from quorate.workers.methods import _admm
-from quorate.workers.tensors import Tensors
-
-FOLD_CHOICES = SOLVER + "fold_choices"
-"""Only a cross-validated run has this tensor: the `Chosen` of each fold, (FOLDS, 2)."""
+from quorate.workers.tensors import Tensors, below
 
 NONE = -1
 
@@ -31,6 +29,7 @@ class HeadWithCandidates(LinearHead):
 
     candidates: (K, C, D + 1), heads with the bias last, in units of the logits. chosen: both penalties and the prior of
     the head. class_weights: (K,), of an image in the loss. logit_scale: the backbone's, for the server.
+    fold_choices: with `has_folds`, the `Chosen` of each fold.
     """
 
     def __init__(self, texts: torch.Tensor, scale: float, count: int, *, has_folds: bool = False) -> None:
@@ -41,7 +40,7 @@ class HeadWithCandidates(LinearHead):
         self.solver.register_buffer("class_weights", torch.ones(len(texts)))
         self.solver.register_buffer("logit_scale", torch.tensor([scale]))
         if has_folds:
-            self.solver.register_buffer(FOLD_CHOICES.removeprefix(SOLVER), torch.full((FOLDS, 2), float(NONE)))
+            self.solver.register_buffer(CHOICES.removeprefix(SOLVER), torch.full((FOLDS, 2), float(NONE)))
 
 
 class HeadWithStatistics(HeadWithCandidates):
@@ -70,6 +69,28 @@ class HeadWithStatistics(HeadWithCandidates):
 def candidates(solver: _admm.Solver, model: Tensors) -> _admm.Parts:
     """Those of each part of a solver."""
     return [model[SOLVER + name] for name in solver.names(_admm.CANDIDATES)]
+
+
+def at_start(model: Tensors, folds: Sequence[int]) -> Tensors:
+    """Version 0 for a model without these folds. It differs only after an earlier run that was cross-validated."""
+    return model | {name: t for name, t in below(left_out_name(folds), model).items() if name in model}
+
+
+def starts(solver: _admm.Solver, model: Tensors) -> _admm.Parts:
+    """Of each part, the heads of version 0 for all models of a solver: (K * M, D + 1), class by class."""
+    models = [model, *(at_start(model, (fold, next_fold(fold))) for fold in range(solver.models - 1))]
+    parts = zip(*(_start(solver, one) for one in models), strict=True)
+    return [torch.stack(heads, dim=1).flatten(0, 1) for heads in parts]
+
+
+def _start(solver: _admm.Solver, model: Tensors) -> _admm.Parts:
+    """A head (K, D + 1) for each part of the solver. The mean of their logits is that of the model."""
+    scale, head = model["solver.logit_scale"], torch.cat([model["weight"], model["bias"][:, None]], dim=1)
+    if not solver.prefix:
+        return [scale * head]
+    heads = [functional.pad(weight, (0, 1)) for weight in torch.split(model[INNER + "weight"], list(solver.widths), 1)]
+    heads[0] = heads[0] + head + functional.pad(model[INNER + "bias"][:, None], (solver.widths[0], 0))
+    return [len(heads) * scale * part for part in heads]
 
 
 def choices(solvers: Sequence[_admm.Solver], sums: Tensors) -> list[Chosen]:

@@ -21,7 +21,7 @@ from torch.nn import functional
 
 from quorate.schemas.base import Frozen
 from quorate.schemas.messages import ALL
-from quorate.workers.folds import MODELS, NO_FOLD, OUTSIDE_THE_OUTLINE, VALIDATION, models_without
+from quorate.workers.folds import CHOICES, LEFT_OUT, MODELS, NO_FOLD, OUTSIDE_THE_OUTLINE, VALIDATION, models_without
 from quorate.workers.inference._familiar import first_outline, outline
 from quorate.workers.method import _FAMILIAR, INNER, SOLVER, Client, Examples, Method, State, Traits, Update, added
 from quorate.workers.methods import _admm, _class_means, _stand_ins
@@ -39,13 +39,14 @@ from quorate.workers.methods._admm import (  # noqa: F401  earlier releases had 
     proximal_logits,
 )
 from quorate.workers.methods._candidates import (
-    FOLD_CHOICES,
     NONE,
     Chosen,
     HeadWithCandidates,
     HeadWithStatistics,
+    at_start,
     candidates,
     choices,
+    starts,
     with_head,
 )
 from quorate.workers.methods._moments import symmetric
@@ -165,15 +166,16 @@ class Logistic(Method):
 
     def restore(self, setting: Setting, group: str, tensors: Tensors) -> nn.Module:
         """The head, which does not need the outline."""
-        setting = replace(setting, experiment=setting.experiment.with_all_labels(FOLD_CHOICES in tensors))
-        return super().restore(setting, group, {n: t for n, t in tensors.items() if not n.startswith(_FAMILIAR)})
+        setting = replace(setting, experiment=setting.experiment.with_all_labels(CHOICES in tensors))
+        own = {name: t for name, t in tensors.items() if not name.startswith((_FAMILIAR, LEFT_OUT))}
+        return super().restore(setting, group, own)
 
-    def without(self, model: Tensors, folds: Sequence[int]) -> Tensors:
-        """The mean of the models that leave out these folds. Version 0 has learned from none."""
-        chosen = Chosen(*map(int, model[FOLD_CHOICES][folds[0]].tolist()))
+    def without(self, model: Tensors, folds: Sequence[int], *, tuned: bool = True) -> Tensors:
+        """The mean of the models that leave out these folds. Untuned, it is made of their first candidates."""
+        chosen = Chosen(*map(int, model[CHOICES][folds[0]].tolist()))
         if chosen.embedding == NONE:
-            return model
-        return with_head(self._solvers_of(model), model, chosen, models_without(folds))
+            return at_start(model, folds)
+        return with_head(self._solvers_of(model), model, chosen if tuned else Chosen(0, 0), models_without(folds))
 
     def form(self, model: Tensors) -> Tensors:
         """The sums."""
@@ -183,7 +185,7 @@ class Logistic(Method):
         if others:
             grams[_INNER_GRAM] = (len(others), others[0])
         shapes = {GRAM: grams[GRAM], COUNTS: (classes,)} | grams
-        if FOLD_CHOICES in model:
+        if CHOICES in model:
             shapes |= {UNSEEN + name: shape for name, shape in grams.items()}
         for solver in self._solvers_of(model):
             shapes |= dict(zip(solver.names(PRODUCTS), solver.shapes(classes), strict=True))
@@ -198,7 +200,7 @@ class Logistic(Method):
         folds = private[FOLD_OF].long() if FOLD_OF in private else None
         sent = {} if client.private else _moments(examples, len(weights), _widths(model), folds)
         for solver in self._solvers_of(model):
-            heads = candidates(solver, model) if client.base else solver.first_heads(_start(solver, model))
+            heads = candidates(solver, model) if client.base else solver.first_heads(starts(solver, model))
             products, targets = solver.advance(heads, examples, places, weights, client.private, folds=folds)
             before = private.get(solver.scores, weights.new_zeros(solver.count))
             scores = _scores(solver, heads, client, examples, None if folds is None else folds[places])
@@ -227,23 +229,23 @@ class Logistic(Method):
         solvers = self._solvers_of(model)
         is_first = START not in state.server
         sums = added(state.server | (_priors(solvers, model) if is_first else {}), folded[ALL])
-        grams, starts = _grams(sums, widths), [[sums[name] for name in solver.names(START)] for solver in solvers]
+        grams, priors = _grams(sums, widths), [[sums[name] for name in solver.names(START)] for solver in solvers]
         counts = sums[COUNTS].round()
         if any(name.startswith(_FAMILIAR) for name in model) and (is_first or not sums[GRAM].equal(state.server[GRAM])):
             model |= outline(_outlined(grams, sums))
-        sums = _stand_ins.drawn(sums, counts, grams, starts)
+        sums = _stand_ins.drawn(sums, counts, grams, [[head[:: _models(model)] for head in parts] for parts in priors])
         for solver in solvers:
-            heads = solver.first_heads(_start(solver, model)) if is_first else candidates(solver, model)
+            heads = solver.first_heads(starts(solver, model)) if is_first else candidates(solver, model)
             sums = _stand_ins.advanced(sums, counts, solver, heads, model["solver.class_weights"])
         totals, grams = _stand_ins.included(sums, grams)
-        for solver, start in zip(solvers, starts, strict=True):
+        for solver, start in zip(solvers, priors, strict=True):
             fitted = solver.fit(grams, totals, start)
             totals = _stand_ins.cautious(totals, solver)
             model |= {SOLVER + name: t for name, t in zip(solver.names(_admm.CANDIDATES), fitted, strict=True)}
         delivered, *of_folds = choices(solvers, totals)
-        model = with_head(solvers, model, delivered, [0])
+        model = {n: t for n, t in with_head(solvers, model, delivered, [0]).items() if not n.startswith(LEFT_OUT)}
         if of_folds:
-            model[FOLD_CHOICES] = torch.tensor(of_folds, dtype=torch.float32)
+            model[CHOICES] = torch.tensor(of_folds, dtype=torch.float32)
         weights = _balanced(_stand_ins.counted(sums, counts)) if self.params.class_weight else torch.ones(len(counts))
         return replace(state, tensors={ALL: model | {"solver.class_weights": weights}}, server=sums)
 
@@ -271,7 +273,7 @@ class Logistic(Method):
 
 
 def _models(model: Tensors) -> int:
-    return MODELS if FOLD_CHOICES in model else 1
+    return MODELS if CHOICES in model else 1
 
 
 def _widths(model: Tensors) -> tuple[int, ...]:
@@ -305,22 +307,12 @@ def _means(model: Tensors, sums: Tensors) -> torch.Tensor:
     return torch.cat([_class_means.from_own_images(*pair, counts) for pair in zip(heads, grams, strict=True)], dim=1)
 
 
-def _start(solver: _admm.Solver, model: Tensors) -> _admm.Parts:
-    """A head (K, D + 1) for each part of the solver. The mean of their logits is that of the model."""
-    scale, head = model["solver.logit_scale"], torch.cat([model["weight"], model["bias"][:, None]], dim=1)
-    if not solver.prefix:
-        return [scale * head]
-    heads = [functional.pad(weight, (0, 1)) for weight in torch.split(model[INNER + "weight"], list(solver.widths), 1)]
-    heads[0] = heads[0] + head + functional.pad(model[INNER + "bias"][:, None], (solver.widths[0], 0))
-    return [len(heads) * scale * part for part in heads]
-
-
 def _priors(solvers: list[_admm.Solver], model: Tensors) -> Tensors:
     """The server's tensors before the first sum."""
     return {
         name: head.double()
         for solver in solvers
-        for name, head in zip(solver.names(START), _start(solver, model), strict=True)
+        for name, head in zip(solver.names(START), starts(solver, model), strict=True)
     }
 
 
@@ -333,7 +325,7 @@ def _balanced(counts: torch.Tensor) -> torch.Tensor:
 def _first_private(client: Client) -> Tensors:
     """What a client keeps of its images. At a site that keeps its split, none is in a fold."""
     marks = {MARKS: _marks(client.train)}
-    if FOLD_CHOICES not in client.incoming:
+    if CHOICES not in client.incoming:
         return marks
     folds = torch.full_like(client.train.y, NO_FOLD) if client.folds is None else client.folds
     return marks | {FOLD_OF: folds.float()}
