@@ -225,7 +225,7 @@ DISCLOSURES = (
 
 POOL_ONLY = {
     "Description": "split stacks",
-    "SplitRecord": "keys is_complete keeps_groups folds",
+    "SplitRecord": "keys is_complete keeps_groups had_folds folds",
     "SplitChanges": "copied grouped",
 }
 """Fields that only a simulation fills."""

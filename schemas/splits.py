@@ -25,12 +25,14 @@ class SplitRecord(Frozen):
 
     keys: by use, the hashes of the images' contents, names and groups. is_complete: no earlier run lacked a record.
     keeps_groups: the images have groups, and the partition kept each with one client.
+    had_folds: this run or an earlier one has cross-validated, so far more than 60 % of the images are for training.
     folds: if the run cross-validates, the hashes of the contents, names and groups of the training images in each fold.
     """
 
     keys: dict[Use, Keys] = Field(repr=False)
     is_complete: bool = True
     keeps_groups: bool = Field(default=False, exclude_if=lambda keeps: not keeps)
+    had_folds: bool = Field(default=False, exclude_if=lambda had_folds: not had_folds)
     folds: tuple[Keys, ...] = Field(default=(), repr=False, exclude_if=lambda folds: not folds)
 
 

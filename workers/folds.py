@@ -2,8 +2,10 @@
 
 Model 0 is delivered, and learns from all folds. Model 1 + k leaves out the folds k and k + 1, so two models leave out
 each fold. That fold tests their mean, which has learned from the other four folds. Its settings are chosen on the other
-fold that each of the two leaves out. So no label of a test fold has any part in the model that it tests, not even in
-its settings. Model 0 gets the settings that are best on all folds.
+fold that each of the two leaves out. So the labels of a test fold reach neither the weights nor the settings of the
+model that it tests. Model 0 gets the settings that are best on all folds.
+
+All models share the second moments of the features, which scale the penalties, and the numbers of images per class.
 """
 
 from collections.abc import Collection, Sequence

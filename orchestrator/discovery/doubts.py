@@ -90,7 +90,7 @@ def doubts_of(images: Images, owners: Owners) -> list[Doubt]:
         if labels and is_numbering(images.paths, names, labels):
             text = f"the classes {listed(images.classes, 3)} look like numbers that begin anew at each owner"
             found.append(Doubt("numbering", f"{text}: their pictures are alike only within one owner", "owners"))
-    if not any(len(owner.parts.test) for owner in (owners.clients | owners.held_out).values()):
+    if not any(len(owner.parts.tested) for owner in (owners.clients | owners.held_out).values()):
         text = "no image is left for the test (a class needs several images, and several groups if there are any)"
         found.append(Doubt("untested", text, is_grave=len(images) >= ENOUGH))
     return found

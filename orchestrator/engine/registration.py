@@ -20,7 +20,7 @@ from quorate.orchestrator.storage import keys
 from quorate.schemas._site_classes import unknown_class
 from quorate.schemas.decisions import Joined, Postponed
 from quorate.schemas.errors import BlobCorrupt, BlobMissing
-from quorate.schemas.experiment import Setting
+from quorate.schemas.experiment import Experiment, Setting
 from quorate.schemas.messages import BlobRef, Description, Manifest, TaskFailure
 from quorate.schemas.names import alike, difference, reading
 from quorate.schemas.run_records import Commit, Event, OpenTask
@@ -32,6 +32,8 @@ UNKNOWN_PRECISION = "open_clip: precision: Input should be 'fp32', 'bf16' or 'fp
 """What workers before 0.7 say of the experiment that `quorate init` writes."""
 
 TOO_OLD = "its worker is of an older version than this run"
+MASKS_NEED_FOLDS = "masks hide the sums of a fold only if all sites have folds"
+WITHOUT_ALL_LABELS = "a new run with use_all_labels: false can take it"
 
 EARLIER_REFUSALS = ("this site sends only ", "this site needs sums of ", "this site is enrolled with ", "the run uses ")
 """How the messages begin with which sites up to release 0.5 refuse every task of a kind."""
@@ -49,13 +51,21 @@ class Registration:
         found = received(self.blobs, commit.run, task, manifest)
         if isinstance(found, str):
             return self._join(task, None, found)
-        agreed = Setting.model_validate_json(self.blobs.get(commit.setting))
+        agreed = self._agreed()
         refused = objection(found, commit.descriptions, fingerprint=agreed.fingerprint, classes=agreed.classes or ())
+        if not refused and _lacks_folds(agreed.experiment, found):
+            refused = f"it cannot cross-validate, and {MASKS_NEED_FOLDS}; {WITHOUT_ALL_LABELS}"
         self._join(task, None if refused else found, refused)
 
     def fail(self, failure: TaskFailure) -> None:
         """Refuse a site that says it cannot take part."""
-        self._join(self.state.open[failure.task_id], None, refusal(failure.message))
+        reason = refusal(failure.message)
+        if reason.startswith(TOO_OLD) and self._agreed().experiment.use_all_labels:
+            reason += f"; or {WITHOUT_ALL_LABELS}"
+        self._join(self.state.open[failure.task_id], None, reason)
+
+    def _agreed(self) -> Setting:
+        return Setting.model_validate_json(self.blobs.get(self.state.commit.setting))
 
     def _join(self, task: OpenTask, found: Description | None, refused: str) -> None:
         site, version = task.site or "pool", self.state.version
@@ -144,6 +154,21 @@ def objection(
     if foreign := [name for name in names if site and name != site and not name.startswith(f"{site}.")]:
         return f"its client {foreign[0]} is not named after the site"
     return "" if names else "it holds no data"
+
+
+def against_all_labels(experiment: Experiment, found: CheckedDescriptions) -> str:
+    """Why a run that begins must do without `use_all_labels`; empty if it need not."""
+    older = [site for site, reason in found.refused.items() if reason.startswith(TOO_OLD)]
+    if older and experiment.use_all_labels:
+        return f"{', '.join(older)} must be upgraded for use_all_labels"
+    unfit = [d.site or "the pool" for d in found.fitting if _lacks_folds(experiment, d)]
+    return f"{', '.join(unfit)} cannot cross-validate, and {MASKS_NEED_FOLDS}" if unfit else ""
+
+
+def _lacks_folds(experiment: Experiment, found: Description) -> bool:
+    """Whether a client would add nothing to the sums for each fold, so that masks would not hide those of others."""
+    has_masked_folds = experiment.use_all_labels and experiment.secure_aggregation and not experiment.privacy
+    return bool(has_masked_folds) and any(split.train and not split.cross_validated for split in found.clients.values())
 
 
 def classes_of(descriptions: Iterable[Description]) -> tuple[str, ...]:

@@ -3,7 +3,7 @@
 A run that has a version already continues with a replay instead (engine.replay).
 """
 
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import replace
 from functools import partial
@@ -16,8 +16,8 @@ from quorate.orchestrator.engine.encoding import encode_images, encodes_first
 from quorate.orchestrator.engine.events import _first_warnings, _site_classes, adapters
 from quorate.orchestrator.engine.liveness import LivenessMonitor
 from quorate.orchestrator.engine.registration import (
-    TOO_OLD,
     CheckedDescriptions,
+    against_all_labels,
     check_descriptions,
     classes_of,
     read_description,
@@ -115,9 +115,8 @@ class Startup:
         Raises RunFailed if fewer than `floor` clients would train.
         """
         asked = self._ask_for_descriptions()
-        older = [site for site, reason in self._described(asked).refused.items() if reason.startswith(TOO_OLD)]
-        if older and self.plan.experiment.use_all_labels:
-            asked = self._ask_without_all_labels(older)
+        if obstacle := against_all_labels(self.plan.experiment, self._described(asked)):
+            asked = self._ask_without_all_labels(obstacle)
         found = self._described(asked)
         later = [*self.tasks.open.values(), *self.tasks.expired.values()]
         if encodes_first(self.plan):  # a site encodes before it answers this task; the one in its queue is ignored
@@ -157,9 +156,9 @@ class Startup:
         )
         return asked
 
-    def _ask_without_all_labels(self, older: Sequence[str]) -> list[OpenTask]:
-        """Begin again with the split that older workers know. They cannot train beside others that cross-validate."""
-        reason = f"all owners keep the split 60/20/20: {', '.join(older)} must be upgraded for use_all_labels"
+    def _ask_without_all_labels(self, obstacle: str) -> list[OpenTask]:
+        """Begin again with the split that every site knows and allows."""
+        reason = f"all owners keep the split 60/20/20: {obstacle}"
         self.journal.record("warned", self.clock.now(), 0, reason=reason)
         self.plan = replace(self.plan, experiment=self.plan.experiment.with_all_labels(False))
         self.answers.clear()
@@ -287,6 +286,7 @@ class Startup:
         for reason in (
             *starting_model.warnings(adapter, experiment.seed, method, experiment.model.prompts),
             *starting_model._lost_inner_blocks(adapter, experiment, method),
+            *starting_model._lost_folds(adapter, experiment),
         ):
             self.journal.record("warned", self.clock.now(), 0, reason=reason)
         return state

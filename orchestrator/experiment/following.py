@@ -48,7 +48,7 @@ def can_use_all_labels(experiment: Experiment, traits: Traits) -> bool:
     spec, privacy = experiment.evaluate, experiment.privacy
     if spec.patience or spec.thresholds or spec.all_images or experiment.defaults == "0.3":
         return False
-    return privacy.is_per_unit and traits.clips if privacy else traits.cross_validates
+    return privacy.is_per_unit and traits.clips and not spec.error_rate if privacy else traits.cross_validates
 
 
 def fitting_rounds(experiment: Experiment, traits: Traits, aggregator: Aggregator, is_chosen: IsChosen) -> Rounds:

@@ -201,6 +201,15 @@ def _lost_inner_blocks(adapter: Adapter, experiment: Experiment, method: Method)
         )
 
 
+def _lost_folds(adapter: Adapter, experiment: Experiment) -> Iterator[str]:
+    """A warning if a run with a plain split follows a cross-validated one."""
+    if CHOICES in adapter.tensors and not (_has_folds(adapter, experiment) or experiment.evaluate.all_images):
+        yield (
+            f"run {adapter.facts.run} has learned from its folds, so only other images can validate and test this run "
+            "(with logistic and use_all_labels, all are tested again)"
+        )
+
+
 def _why_another_model(state: State, adapter: Adapter, experiment: Experiment, method: Method) -> str:
     """Why `state`, which is version 0, may not be the model that the earlier run has reported; empty if it is."""
     facts, prompts = adapter.facts, experiment.model.prompts

@@ -63,10 +63,11 @@ def warnings(report: Report, most: int) -> Iterator[str]:
 
 def _folds(report: Report, room: Room) -> Section:
     key, title = "folds", "Which model do the scores describe?"
-    if not report.cross_validated:
+    if not (report.cross_validated and report.version):
         return Section(key, title)
     sentences = ["the scores are cross-validated: the delivered model has also learned from the tested images"]
-    if others := [name for name in report.accuracy.final if name not in report.cross_validated]:
+    scored = (name for name, accuracy in report.accuracy.final.items() if accuracy is not None)
+    if others := [name for name in scored if name not in report.cross_validated]:
         sentences.append(f"the delivered model itself was tested at {listed(others, _sentences.MOST_NAMED)}")
     return Section(key, title, sentences, note=CROSS_VALIDATION)
 

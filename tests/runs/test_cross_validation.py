@@ -11,9 +11,10 @@ import quorate
 from quorate.infra.formats.yaml_files import Document
 from quorate.orchestrator.experiment.loader import parse_experiment, plan
 from quorate.schemas.errors import ConfigError
-from quorate.schemas.experiment import Setting
+from quorate.schemas.experiment import Setting, SiteData
+from quorate.workers.data.run_split import SiteRecords
 from quorate.workers.execution.resources import Resources
-from quorate.workers.governance.approvals import Approvals, experiment_hash
+from quorate.workers.governance.approvals import Approvals, as_agreed, experiment_hash
 from tests.support import late_site
 from tests.support.crashes import assert_survives_crashes
 from tests.support.objectives import command
@@ -24,6 +25,7 @@ from tests.support.toys import experiment, paint
 ALL_LABELS = {"method": {"name": "logistic"}, "use_all_labels": True}
 ROUNDS = {"versions": 2, "in_flight": 2, "quorum": 2, "floor": 2, "max_staleness": 0, "staleness": {"name": "constant"}}
 PIXELS = "benchmarks.point_data:Pixels"
+TWO_CLIENTS = {"params": {"root": "images"}, "partition": {"name": "iid", "params": {"clients": 2}}}
 AT_SITES = ALL_LABELS | {"rounds": ROUNDS}
 
 
@@ -86,6 +88,11 @@ def test_a_later_run_tests_all_images_again_and_no_score_inherits_them():
 def test_commands_know_what_the_delivered_model_has_learned():
     tiny = {"model": {"backbone": "tiny"}}
     run("first", noise("images", 20), **tiny)
+    Path("first.yaml").write_text(
+        json.dumps({"name": "x", "data": {"params": {"root": "images"}}, **tiny, **ALL_LABELS})
+    )
+    said = command("check", "first.yaml")
+    assert "40 train, all in folds" in said and "no image is left" not in said
     run("split", "images", use_all_labels=False, evaluate={"alone": False}, **tiny)
     assert "not comparable" in " ".join(command("compare", "first", "split").split())
     noise("images", 30)
@@ -99,13 +106,23 @@ def test_commands_know_what_the_delivered_model_has_learned():
 @pytest.mark.slow
 def test_an_error_rate_is_certified_on_images_outside_the_folds():
     paint(Path("images"), domains=("flat", "noisy"), per_class=25)
-    found = run("sure", "images", model={"backbone": TOY}, evaluate={"error_rate": 0.2, "alone": False}).details
+    changes = {"model": {"backbone": TOY}, "evaluate": {"error_rate": 0.2, "alone": False}}
+    found = run("sure", "images", **changes).details
     assert found.reliability.certifying == 30 and sum(c.images for c in found.classes) == 120
+    plain = run("plain", "images", use_all_labels=False, **changes).details
+    later = run("later", "images", start_from="plain", **changes).details  # the other half has chosen its start
+    assert later.reliability.certifying == plain.reliability.certifying < 30
 
 
 @pytest.mark.parametrize(
     "changes",
-    [{"method": "fedavg"}, {"evaluate": {"patience": 2}}, {"evaluate": {"thresholds": True}}, {"defaults": "0.3"}],
+    [
+        {"method": "fedavg"},
+        {"evaluate": {"patience": 2}},
+        {"evaluate": {"thresholds": True}},
+        {"defaults": "0.3"},
+        {"privacy": {"epsilon": 3, "unit": "image"}, "evaluate": {"error_rate": 0.1}},
+    ],
 )
 def test_the_key_has_no_effect_where_a_run_needs_its_split(changes):
     asked = {"name": "x", "sites": ["a"]} | ALL_LABELS
@@ -141,6 +158,7 @@ def test_sites_test_each_image_once_and_masks_change_nothing(tmp_path):
     plain = federation.run("plain", evaluate={"alone": False}, **AT_SITES)
     masked = federation.run("masked", evaluate={"alone": False}, secure_aggregation=True, **AT_SITES)
     assert images_tested(plain) == images_tested(masked) == {"north": 30, "south": 30}
+    assert SiteRecords(tmp_path / "north/private").read("plain").folds  # which `evaluate` and `start_from` read
     assert (plain.tensors["all"]["weight"] - masked.tensors["all"]["weight"]).abs().max() < 1e-3
 
 
@@ -159,6 +177,38 @@ def test_a_site_whose_policy_forbids_folds_keeps_its_split(tmp_path, policy):
     assert weights == {18}
 
 
+def test_with_masks_one_site_without_folds_makes_all_keep_their_split(tmp_path):
+    """Else the sums of each fold would be those of the other site alone."""
+    federation = Federation(tmp_path, policy={"cross_validation": False})
+    outcome = federation.run(evaluate={"alone": False}, secure_aggregation=True, **AT_SITES)
+    assert images_tested(outcome) == {"north": 6, "south": 6}
+    assert any("north cannot cross-validate, and masks" in warning for warning in outcome.report.warnings)
+    assert not SiteRecords(tmp_path / "south/private").read("r").folds
+
+
+def test_with_masks_a_late_site_without_folds_is_refused(tmp_path, monkeypatch):
+    send, waiting = Federation.send, []
+
+    def late(federation, task, site):
+        if site == "north":
+            waiting.append(task)
+        else:
+            send(federation, task, site)
+        while task.kind == "train" and waiting:
+            send(federation, waiting.pop(), "north")
+
+    monkeypatch.setattr(Federation, "send", late)
+    federation = Federation(tmp_path, {"data": TWO_CLIENTS}, policy={"cross_validation": False})
+    report = federation.run(evaluate={"alone": False}, secure_aggregation=True, start_s=5, **AT_SITES).report
+    assert report.status == "finished" and any("north did not take part: it cannot" in w for w in report.warnings)
+
+
+def test_a_policy_without_cross_validation_also_keeps_the_validation_images_out_of_a_private_run():
+    private = experiment(privacy={"epsilon": 3, "unit": "image"}, **ALL_LABELS)
+    for policy, uses_all in (({"cross_validation": False}, False), ({"min_count": 5}, True)):
+        assert as_agreed(private, SiteData(data={}, policy=policy)).use_all_labels == uses_all
+
+
 def test_an_approval_without_the_key_keeps_the_split_and_one_that_is_revoked_stops_the_folds(tmp_path):
     federation, approvals = Federation(tmp_path, policy={"approve": True}), Approvals(tmp_path / "north/private")
     keys = AT_SITES | {"evaluate": {"alone": False}, "pause_s": 0}
@@ -174,14 +224,22 @@ def test_an_approval_without_the_key_keeps_the_split_and_one_that_is_revoked_sto
 
 
 def test_with_a_site_of_an_earlier_release_all_keep_their_split(tmp_path, monkeypatch):
-    read = Resources.read_setting
+    read, send, first = Resources.read_setting, Federation.send, {}
 
     def as_in_0_9(resources, ref) -> Setting:
         if resources.site.name == "south" and b"use_all_labels" in resources.blobs.get(ref):
             raise ConfigError("the setting is not understood: unknown key experiment.use_all_labels")
         return read(resources, ref)
 
+    def first_one_last(federation, task, site):
+        """North gets its first task a second time, after the one that replaces it."""
+        send(federation, task, site)
+        first.setdefault(site, task)
+        if task.task_id == "v0-describe-again-north":
+            send(federation, first[site].model_copy(update={"attempt": 2}), site)
+
     monkeypatch.setattr(Resources, "read_setting", as_in_0_9)
+    monkeypatch.setattr(Federation, "send", first_one_last)
     outcome = Federation(tmp_path).run(evaluate={"alone": False}, **AT_SITES)
     assert outcome.report.status == "finished" and images_tested(outcome) == {"north": 6, "south": 6}
     assert outcome.report.warnings == ("all owners keep the split 60/20/20: south must be upgraded for use_all_labels",)
@@ -190,8 +248,9 @@ def test_with_a_site_of_an_earlier_release_all_keep_their_split(tmp_path, monkey
 @pytest.mark.slow
 def test_privacy_per_image_trains_on_the_validation_images_and_tests_on_the_same_ones():
     paint(Path("images"), domains=("flat", "noisy"), per_class=20)
-    changes = {"privacy": {"epsilon": 3, "unit": "image"}, "model": {"backbone": TOY}, "evaluate": {"alone": False}}
-    runs = (run(f"private-{uses_all}", "images", use_all_labels=uses_all, **changes) for uses_all in (True, False))
+    changes = {"privacy": {"epsilon": 3, "unit": "image"}, "model": {"backbone": TOY}}
+    runs = [run(f"private-{uses_all}", "images", use_all_labels=uses_all, **changes) for uses_all in (True, False)]
+    assert runs[0].details.benefit.mean.alone == runs[1].details.benefit.mean.alone
     wide, narrow = (next(e.facts for e in result._events if e.event == "described") for result in runs)
     assert wide["test_images"] == narrow["test_images"]
     for owner, split in narrow["clients"].items():

@@ -52,6 +52,14 @@ def test_groups_and_copies_are_in_one_fold_also_at_two_owners():
         assert sum(bool(unit & fold) for fold in both) == 1
 
 
+def test_owners_with_one_patient_are_spread_over_the_folds_in_the_pool_and_at_sites():
+    found = images(groups=lambda i: f"p{i // 10}", clients=lambda i: f"c{i // 10}")
+    sizes = np.sum([list(map(len, owner.parts.folds)) for owner in split(found)[1].clients.values()], axis=0)
+    assert sizes.tolist() == [20] * 5
+    sites = (split(images(groups=lambda _: "p"), replace(FOLDING, site=f"s{i}"))[0] for i in range(12))
+    assert len({[bool(fold) for fold in record.folds].index(True) for record in sites}) >= 4
+
+
 def test_a_given_test_split_stays_and_the_folds_only_choose():
     found = images(parts=lambda i: "train" if i < 50 else "val" if i < 70 else "test")
     (owner,) = split(found)[1].clients.values()
@@ -109,7 +117,8 @@ def test_a_group_that_joins_images_of_two_earlier_folds_is_in_no_fold():
 
 
 def test_a_later_run_without_folds_divides_the_new_images_and_trains_on_most():
-    (owner,) = split(images(range(200)), PLAIN, split(images())[0])[1].clients.values()
+    between, _ = split(images(), PLAIN, split(images())[0])
+    (owner,) = split(images(range(200)), PLAIN, between)[1].clients.values()
     assert min(numbers(owner, [*owner.parts.val, *owner.parts.test])) >= 100
     assert 145 <= len(owner.parts.train) <= 175 and len(owner.parts.test) >= 10
 
@@ -118,3 +127,4 @@ def test_independent_parts_train_on_the_validation_images_and_keep_their_test_im
     (wide,), (narrow,) = (split(images(), replace(s, independent=True))[1].clients.values() for s in (FOLDING, PLAIN))
     assert numbers(wide, wide.parts.train) == numbers(narrow, [*narrow.parts.train, *narrow.parts.val])
     assert list(wide.parts.test) == list(narrow.parts.test) and len(narrow.parts.val) and not wide.parts.folds
+    assert list(wide.parts.tuning) == list(narrow.parts.val)

@@ -15,6 +15,9 @@ from quorate.workers.data.split_records import LEARNED_FROM, _all_images, _Image
 NONE = -1
 """In place of a fold."""
 
+EVERYONE = ""
+"""In place of an owner: the classes of all owners together are spread evenly too."""
+
 
 def with_more_training(record: SplitRecord, images: Images, owners: Owners, *, keeps_val: bool) -> SplitRecord:
     """The record in which the clients train on all images, except a test split that the data give.
@@ -36,7 +39,8 @@ def with_more_training(record: SplitRecord, images: Images, owners: Owners, *, k
             return replace(image, use="train")
         return replace(image, use=known.of_image(image)[0]) if image.use == "free" else image
 
-    return known.updated(list(map(changed, listed)), is_complete=record.is_complete, keeps_groups=record.keeps_groups)
+    keys = known.updated(list(map(changed, listed)), is_complete=True, keeps_groups=False).keys
+    return record.model_copy(update={"keys": keys, "had_folds": True})
 
 
 def drawn_folds(
@@ -53,9 +57,10 @@ def drawn_folds(
     folded = [i for i in listed if i.use == "train" and (units[i.content] in fixed or not before[units[i.content]])]
     sizes = defaultdict[str, Sizes](Counter)
     for image in folded:
-        sizes[units[image.content]].update((image.stratum, (image.stratum[0], None)))
+        sizes[units[image.content]].update((image.stratum, (image.stratum[0], None), (EVERYONE, image.stratum[1])))
     fixed = {unit: fold for unit, fold in fixed.items() if unit in sizes}
-    fold_of = fixed | deal(sizes, fixed, dict.fromkeys(range(FOLDS), 1 / FOLDS), generator)
+    shares = dict.fromkeys(generator.permutation(FOLDS).tolist(), 1 / FOLDS)  # or small sites would all fill the first
+    fold_of = fixed | deal(sizes, fixed, shares, generator, fills_gaps=False)
     keys: list[set[str]] = [set() for _ in range(FOLDS)]
     for image in folded:
         keys[fold_of[units[image.content]]].update((image.content, image.name, image.group))

@@ -67,9 +67,13 @@ def _moved(parts: Parts, targets: Sequence[Part | None], movable: Mapping[Part, 
 
 
 def deal(
-    sizes: Mapping[str, Sizes], fixed: Mapping[str, P], shares: Mapping[P, float], generator: np.random.Generator
-) -> dict[str, P]:
-    """The part of each unit that is not fixed. Large units tend to come first, and small ones then even things out."""
+    sizes: Mapping[str, Sizes], fixed: Mapping[str, P], shares: Mapping[P, float], generator: np.random.Generator,
+    *, fills_gaps: bool = True,
+) -> dict[str, P]:  # fmt: skip
+    """The part of each unit that is not fixed. Large units tend to come first, and small ones then even things out.
+
+    fills_gaps: an owner with few units fills the parts in their order.
+    """
     tally = _Tally(sizes, shares)
     for unit, part in fixed.items():
         tally.have[part].update(sizes[unit])
@@ -80,7 +84,7 @@ def deal(
         before = dict(dealt)
         for unit in order:
             tally.have[dealt[unit]].subtract(sizes[unit])
-            dealt[unit] = tally.add(sizes[unit], fills_gaps=True)
+            dealt[unit] = tally.add(sizes[unit], fills_gaps=fills_gaps)
         if dealt == before:
             break
     return dealt

@@ -60,9 +60,9 @@ class Owner:
     def without(self, removed: Collection[int]) -> "Owner":
         """The same owner without some of its images."""
         left = np.setdiff1d(np.arange(len(self.images)), list(removed))
-        parts = (self.parts.train, self.parts.val, self.parts.test, *self.parts.folds)
-        train, val, test, *folds = (np.flatnonzero(np.isin(left, part)) for part in parts)
-        return Owner(self.name, self.images.take(left), Parts(train, val, test, tuple(folds)))
+        parts = (self.parts.train, self.parts.val, self.parts.test, self.parts.former_val, *self.parts.folds)
+        train, val, test, former_val, *folds = (np.flatnonzero(np.isin(left, part)) for part in parts)
+        return Owner(self.name, self.images.take(left), Parts(train, val, test, tuple(folds), former_val))
 
 
 @dataclass(frozen=True)
@@ -98,7 +98,7 @@ class Owners:
         found: dict[Part, dict[str, list[str]]] = {"val": {}, "test": {}}
         for name, owner in self.clients.items():
             if groups := owner.images.groups:
-                val = owner.parts.folds[0] if owner.parts.folds else owner.parts.val
+                val = owner.parts.tuning
                 found["val"][name] = [groups[i] for i in val.tolist()]
                 found["test"][name] = [groups[i] for i in np.setdiff1d(owner.parts.tested, val).tolist()]
         return {part: overlaps(groups) for part, groups in found.items()}

@@ -1,6 +1,7 @@
 """The split of one run: decided when the run begins, and the same for every later task on every machine."""
 
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Self
@@ -21,6 +22,8 @@ from quorate.workers.data.split_records import as_recorded, first_record, next_r
 
 LARGEST = 2**30
 """Bytes of the largest record that is read."""
+
+RECORD, DRAFT = ".json", ".draft"
 
 
 def as_in_0_3(images: Images) -> Images:
@@ -72,7 +75,8 @@ class Splitter:
         if not self.cross_validates:
             return record, changes
         record = with_more_training(record, images, as_recorded(owners, record), keeps_val=self.keeps_val)
-        generator, kept = np.random.default_rng(derive(self.seed, "folds")), namesake.folds if namesake else ()
+        generator = np.random.default_rng(derive(self.seed, "folds", self.site or ""))
+        kept = namesake.folds if namesake else ()
         folds = drawn_folds(images, as_recorded(owners, record), earlier, kept, generator)
         return record.model_copy(update={"folds": folds}), changes
 
@@ -116,20 +120,28 @@ class SiteRecords:
 
     private: Path
 
-    def read(self, run: str) -> SplitRecord | None:
-        """The record of a run, if there is one. Raises ConfigError."""
+    def read(self, run: str, *, draft: bool = False) -> SplitRecord | None:
+        """The record of a run, if there is one. draft: its draft comes first. Raises ConfigError."""
+        return (self._read(run, DRAFT) if draft else None) or self._read(run)
+
+    def confirm(self, run: str) -> None:
+        """Make the draft of a run its record, if there is one. Raises OSError."""
+        with suppress(FileNotFoundError):
+            self._path(run, DRAFT).replace(self._path(run))
+
+    def _read(self, run: str, ending: str = RECORD) -> SplitRecord | None:
         try:
-            return SplitRecord.model_validate_json(read_whole(self._path(run), LARGEST))
+            return SplitRecord.model_validate_json(read_whole(self._path(run, ending), LARGEST))
         except (FileNotFoundError, NotADirectoryError):
             return None
         except (OSError, ValidationError):
-            hint = f"restore {run}.json in .splits of the site's private folder, or delete it"
+            hint = f"restore {run}{ending} in .splits of the site's private folder, or delete it"
             raise ConfigError(f"the record of the split of run {run} cannot be read", hint=hint) from None
 
     def write(self, run: str, record: SplitRecord) -> None:
-        """Raises OSError."""
+        """A record with folds is only a draft, because the run may still give them up. Raises OSError."""
         self._path(run).parent.mkdir(parents=True, exist_ok=True, mode=0o700)
-        write_whole(self._path(run), canonical(record))
+        write_whole(self._path(run, DRAFT if record.folds else RECORD), canonical(record))
 
-    def _path(self, run: str) -> Path:
-        return self.private / ".splits" / f"{run}.json"  # no run has this name
+    def _path(self, run: str, ending: str = RECORD) -> Path:
+        return self.private / ".splits" / f"{run}{ending}"  # no run has this name

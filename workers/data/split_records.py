@@ -92,7 +92,7 @@ def next_record(images: Images, owners: Owners, earlier: Sequence[SplitRecord]) 
     known, listed = _Uses(*earlier), _all_images(images, owners)
     units = _units(listed)
     decided = _kept(listed, units, known)
-    strata, had_folds = defaultdict(list), any(record.folds for record in earlier)
+    strata, had_folds = defaultdict(list), any(record.had_folds for record in earlier)
     # After cross-validation all earlier images are for training. If they counted, no new image would be.
     for image in (image for image in listed if not (had_folds and units[image.content] in decided)):
         strata[image.stratum].append(image)
@@ -105,7 +105,8 @@ def next_record(images: Images, owners: Owners, earlier: Sequence[SplitRecord]) 
         not_tested=sum(decided.get(units[image.content]) in LEARNED_FROM for image in for_testing),
         is_complete=all(record.is_complete for record in earlier),
     )
-    return known.updated(final, is_complete=changes.is_complete, keeps_groups=_keeps_groups(images)), changes
+    record = known.updated(final, is_complete=changes.is_complete, keeps_groups=_keeps_groups(images))
+    return record.model_copy(update={"had_folds": had_folds}), changes
 
 
 def recorded_images(images: Images, record: SplitRecord) -> Images:

@@ -2,7 +2,7 @@
 
 from collections import Counter
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from itertools import zip_longest
 from typing import get_args
 
@@ -20,12 +20,19 @@ class Parts:
     """Disjoint sorted indices. They cover all images of an owner, except the few that `permuted` drops.
 
     folds: with cross-validation, the training images of each fold. Some training images may be in none.
+    former_val: the validation images, if the joint model trains on them without folds. They still tune local models.
     """
 
     train: Indices
     val: Indices
     test: Indices
     folds: tuple[Indices, ...] = ()
+    former_val: Indices = field(default_factory=lambda: np.empty(0, dtype=np.int64))
+
+    @property
+    def tuning(self) -> Indices:
+        """The images that calibrate the model, and tune the owner's own and personal ones."""
+        return self.folds[0] if self.folds else self.former_val if len(self.former_val) else self.val
 
     @property
     def test_folds(self) -> tuple[Indices, ...]:
@@ -37,14 +44,13 @@ class Parts:
         """The images that the scores are about, fold after fold."""
         return np.concatenate([self.test, *self.test_folds])
 
-    def in_turn(self, val: int, test: int | None = None) -> "Parts":
-        """The split in which one fold validates, and another one or else the test part tests."""
-        tested = self.test if test is None else self.folds[test]
-        return Parts(np.setdiff1d(self.train, np.concatenate([self.folds[val], tested])), self.folds[val], tested)
+    def with_turn(self, val: Indices, test: Indices) -> "Parts":
+        """The split in which these images validate and test, and the other training images train."""
+        return Parts(np.setdiff1d(self.train, np.concatenate([val, test])), val, test)
 
     def without_val(self) -> "Parts":
         """The split that trains on the validation images too."""
-        return replace(self, train=np.union1d(self.train, self.val), val=self.val[:0])
+        return replace(self, train=np.union1d(self.train, self.val), val=self.val[:0], former_val=self.val)
 
 
 def stratified(labels: Indices, generator: np.random.Generator) -> Parts:

@@ -30,7 +30,8 @@ def with_doubt(
 
 def _pooled(clients: Sequence[Evaluation], owners: Owners, experiment: Experiment) -> PooledDoubt:
     val, test = [c.kept.val for c in clients], [part for c in clients for part in c.uncalibrated]
-    certifying = [c.val._take(certifying_places(c.owner, owners)) for c in clients if experiment.evaluate.error_rate]
+    asked = clients if experiment.evaluate.error_rate else ()
+    certifying = [c.val._take(certifying_places(c.owner, owners, experiment)) for c in asked]
     val_overlaps, test_overlaps = (
         [shared[c.owner.name] for c in clients if c.owner.name in shared]
         for shared in (owners._overlaps["val"], owners._overlaps["test"])

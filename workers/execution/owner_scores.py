@@ -62,7 +62,7 @@ class Scored:
 class Turn:
     """A split on which an owner's own model is fitted and tested, with the joint model's logits for two of its parts.
 
-    That joint model has learned from neither of the two.
+    That joint model has not learned from the test images.
     """
 
     parts: Parts
@@ -77,7 +77,7 @@ class Evaluation:
     train: the labels of the training images. zero_shot: the frozen backbone on the test images, if it is asked for.
     earlier: version 0 on the test images, at the end of a run with `start_from`.
     _choosing: the places of the validation images that may choose the model; None for all.
-    turns: with cross-validation, first the one for the models that the owner keeps, and then one for each test fold.
+    turns: with `use_all_labels`, first the one for the models that the owner keeps, and then one for each test fold.
     """
 
     owner: Owner

@@ -123,7 +123,7 @@ class Resources:
         """
         data = RunData(setting, run, self.cache, self.site)
         record, changes = data.begin()
-        self._owners.pop(data.key, None)
+        self._owners.pop(data.owners_key, None)
         return self._owners_of(setting.model_copy(update={"split": record}), run), record, changes
 
     def owners_in(self, task: Task) -> Owners:
@@ -140,15 +140,15 @@ class Resources:
 
     def _owners_of(self, setting: SentSetting, run: str) -> Owners:
         data = RunData(setting, run, self.cache, self.site)
-        list_id, record, known = self._owners.get(data.key, (None, None, None))
+        list_id, record, known = self._owners.get(data.owners_key, (None, None, None))
         if known and data.list_id() in (list_id, None) and setting.split in (record, None):
             return known
         owners, tracker = data.owners()
         self._trackers.update(dict.fromkeys((owners.clients | owners.held_out).values(), tracker))
         if skipped := owners.skipped:  # the names stay on this machine; only their number is sent
             log.warning("skipped images", count=len(skipped), files=[str(f) for f in skipped[:MAX_LOGGED]])
-        self._owners.pop(data.key, None)
-        return _cached(self._owners, data.key, lambda: (data.list_id(), setting.split, owners))[2]
+        self._owners.pop(data.owners_key, None)
+        return _cached(self._owners, data.owners_key, lambda: (data.list_id(), setting.split, owners))[2]
 
     def available(self, owner: Owner, modified: dict[Path, int] | None = None) -> Owner:
         """The owner with its images where they are now, without those that were deleted since the run began.

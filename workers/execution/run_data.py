@@ -5,6 +5,7 @@ from pathlib import Path
 
 import structlog
 
+from quorate.infra.files import store_errors
 from quorate.schemas.base import canonical, digest
 from quorate.schemas.errors import ConfigError, Refused
 from quorate.schemas.experiment import Setting
@@ -19,7 +20,6 @@ from quorate.workers.data.run_split import SiteRecords, Splitter, as_in_0_3
 from quorate.workers.data.train_test_overlap import find_overlap, find_shared_groups
 from quorate.workers.execution.site import Site, site_secret
 from quorate.workers.governance.approvals import as_agreed
-from quorate.workers.governance.kept_results import KeptResults
 from quorate.workers.privacy.units import check_units
 
 log = structlog.get_logger()
@@ -48,6 +48,12 @@ class RunData:
         self._lists = ImageListCache(cache / "listings")
         self.key = self._key(f"{run} per {privacy.unit}" if privacy and independent else run, setting.experiment.seed)
 
+    @property
+    def owners_key(self) -> str:
+        """The same for all tasks that have the same owners. Until a run has agreed, its folds are only a draft."""
+        is_draft = self._splitter.cross_validates and not self._setting.fingerprint
+        return f"{self.key} {self._splitter.uses_all_labels} {is_draft}"
+
     def list_id(self) -> FileId:
         """Changes when a run of this name begins anew."""
         return self._lists.file_id(self.key)
@@ -71,8 +77,12 @@ class RunData:
 
     def owners(self) -> tuple[Owners, ImageTracker]:
         """The owners as they were when the run began, and what finds their images now."""
-        record = self._records.read(self._run) if self._records else self._setting.split
-        if self._records and record is None and (self._setting.earlier or self._splitter.cross_validates):
+        has_folds = self._splitter.cross_validates
+        if self._records and has_folds and self._setting.fingerprint:
+            with store_errors("the record of the split"):
+                self._records.confirm(self._run)
+        record = self._records.read(self._run, draft=has_folds) if self._records else self._setting.split
+        if self._records and record is None and (self._setting.earlier or has_folds):
             hint = "give all workers of the site the same folder `private`"
             raise ConfigError(f"this worker lacks the record of the split of run {self._run}", hint=hint)
         images = self._listed(refresh=False)
@@ -85,7 +95,7 @@ class RunData:
         self, records: SiteRecords, record: SplitRecord, images: Images, earlier: list[SplitRecord]
     ) -> SplitRecord:
         """Write the record at a site, and return it. A site knows runs only by name, so it holds for namesakes too."""
-        namesake = self._namesake(records)
+        namesake = records.read(self._run, draft=self._splitter.cross_validates)
         if namesake and namesake != record:
             pinned, _ = self._splitter.decide(replace(images, copies=(), is_pinned=True), earlier)
             is_resumed = namesake == pinned  # the run began before copies and groups were kept together
@@ -98,12 +108,6 @@ class RunData:
                 raise ConfigError(f"cannot record the split: {e.strerror}", hint=hint) from None
             log.warning("cannot record the split, so later runs cannot keep it", error=str(e))
         return record
-
-    def _namesake(self, records: SiteRecords) -> SplitRecord | None:
-        """The record under this run's name, unless the run has given up cross-validation before it began."""
-        found = records.read(self._run)
-        has_given_up = found and found.folds and not self._splitter.cross_validates
-        return None if has_given_up and not KeptResults(records.private).versions(self._run) else found
 
     def _record_of(self, earlier: EarlierRun) -> SplitRecord:
         if record := self._records.read(earlier.run) if self._records else earlier.split:

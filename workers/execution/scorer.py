@@ -51,7 +51,7 @@ class Scorer:
         return joined(list(folds)) or self.logits(self._without(), examples, owner.parts.test)
 
     def turns(self, owner: Owner, examples: Examples, test: Scored) -> Iterator[Turn]:
-        """The turns of `Evaluation`; none for an owner without folds. test: the delivered model on the test part."""
+        """The turns of `Evaluation`; none for an owner with a plain split. test: the model on the test part."""
         parts = owner.parts
 
         def left_out(fold: int, *folds: int) -> Scored:
@@ -59,10 +59,13 @@ class Scorer:
             return found if fold in OUTSIDE_THE_OUTLINE else replace(found, _distances=None)
 
         if parts.folds:
-            yield Turn(parts.in_turn(val=0), left_out(0, 0), test)
-        for fold in range(len(parts.test_folds)):
-            val = next_fold(fold)
-            yield Turn(parts.in_turn(val=val, test=fold), left_out(val, fold, val), left_out(fold, fold))
+            yield Turn(parts.with_turn(parts.tuning, parts.test), left_out(0, 0), test)
+        elif len(parts.former_val):  # the noise of privacy leaves the model little memory of these images
+            val = self.scored(self._without(), owner, examples, parts.tuning)
+            yield Turn(parts.with_turn(parts.tuning, parts.test), val, test)
+        for fold, tested in enumerate(parts.test_folds):
+            other = next_fold(fold)
+            yield Turn(parts.with_turn(parts.folds[other], tested), left_out(other, fold, other), left_out(fold, fold))
 
     def _without(self, *folds: int) -> nn.Module:
         if folds not in self._models:
