@@ -34,7 +34,7 @@ def main(sets: tuple[Path, ...], private: bool) -> None:
     rows = defaultdict[str, list[float]](list)
     for images in sets:
         found = defaultdict[str, list[float]](list)
-        for row, share in with_privacy(images) if private else on_outside_images(images):
+        for row, share in with_privacy(images) if private else on_outside_images(images, sets):
             found[row].append(share)
         for row, shares in sorted(found.items()):
             rows[row].append(100 * fmean(shares))
@@ -43,8 +43,9 @@ def main(sets: tuple[Path, ...], private: bool) -> None:
     click.echo(markdown.table(["", *(images.name for images in sets), "mean"], cells))
 
 
-def on_outside_images(images: Path) -> Figures:
+def on_outside_images(images: Path, sets: Sequence[Path]) -> Figures:
     """Each fifth of each shuffle is kept outside of the run's folder in turn. The first one also gets the verdict."""
+    foreign = [file for other in sets if other != images for file in sorted(other.glob("*/*/*"))[::10]]
     for shuffle, fold in product(range(SHUFFLES), range(OUTER_FOLDS)):
         files = sorted(images.glob("*/*/*"))
         random.Random(shuffle).shuffle(files)
@@ -57,10 +58,10 @@ def on_outside_images(images: Path) -> Figures:
             for arm, uses_all in ARMS.items():
                 changes = {"evaluate": {"every": 0} if fold == 0 else LAST_ONLY, "use_all_labels": uses_all}
                 result = quorate.run(experiment, seed=shuffle, verbose=False, **changes)
-                yield from ((f"{row}: {arm}", share) for row, share in _figures(result, outside))
+                yield from ((f"{row}: {arm}", share) for row, share in _figures(result, outside, foreign))
 
 
-def _figures(result: quorate.Result, outside: Sequence[Path]) -> Figures:
+def _figures(result: quorate.Result, outside: Sequence[Path], foreign: Sequence[Path]) -> Figures:
     by_owner = defaultdict[str, list[Path]](list)
     for file in outside:
         by_owner[file.parent.parent.name].append(file)
@@ -68,6 +69,8 @@ def _figures(result: quorate.Result, outside: Sequence[Path]) -> Figures:
     yield "accuracy on outside images", _accuracy(by_owner, answers)
     yield "accuracy in the report", result.accuracy
     yield "outside images flagged as unfamiliar", fmean(bool(answer["unfamiliar"]) for answer in answers.values())
+    if foreign:
+        yield "other sets flagged as unfamiliar", fmean(bool(row["unfamiliar"]) for row in result.answers(foreign))
     right = fmean(answer["class"] == file.parent.name for file, answer in answers.items())
     yield "confidence minus accuracy outside", fmean(answer["probability"] for answer in answers.values()) - right
     if benefit := result.details.benefit:

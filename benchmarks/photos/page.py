@@ -13,8 +13,12 @@ RESULTS, PAGE = machine.ROOT / "benchmarks" / "results", machine.ROOT / "docs" /
 INTRODUCTION = f"""\
 # Accuracy on photographs
 
-This page shows what `quorate init` and `quorate run` reach when nothing is edited: `logistic` on
-`{experiments.BACKBONE}` with [inner blocks](inner-blocks.md), in 20 rounds. A set without owners of its own
+This page shows what `quorate init` and `quorate run` reach: `logistic` on
+`{experiments.BACKBONE}` with [inner blocks](inner-blocks.md), in 20 rounds. All figures are with
+`use_all_labels: false`, so that every method and baseline has the same split 60/20/20. The default
+[learns from all images](cross-validation.md), and is more accurate.
+
+A set without owners of its own
 gets four simulated ones, whose mixes of classes differ (Dirichlet(0.5)). Figures are the owners' mean test accuracy in
 percent. [Another page](photos-methods.md) compares all methods.
 

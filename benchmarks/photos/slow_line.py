@@ -26,7 +26,8 @@ KEY_HOLDER, STARTS_WITHIN_S = "keys", 600
 
 @click.command()
 @click.argument("images", type=click.Path(exists=True, file_okay=False, resolve_path=True, path_type=Path))
-def main(images: Path) -> None:
+@click.option("--all-labels/--no-all-labels", default=True, help="The value of use_all_labels.")
+def main(images: Path, all_labels: bool) -> None:
     """Each folder in IMAGES is a site. The experiment is that of `quorate init`, with sites and masks."""
     signal.signal(signal.SIGTERM, signal.default_int_handler)  # so that the servers and namespaces are removed
     sites = sorted(path.name for path in images.iterdir() if path.is_dir())
@@ -44,7 +45,7 @@ def main(images: Path) -> None:
             data, ready = ([str(images / name)], '"event": "ready"') if name in sites else ([], "is connected")
             _keep_running(stack, host, root / name, ["join", str(invitation), *data], ready)
         experiment = {key: value for key, value in quorate.init(images, verbose=False).items() if key != "data"}
-        changes = {"name": "joint", "sites": sites, "secure_aggregation": True}
+        changes = {"name": "joint", "sites": sites, "secure_aggregation": True, "use_all_labels": all_labels}
         (root / "joint.yaml").write_text(yaml.safe_dump(experiment | changes), encoding="utf-8")
         for words in (("submit", "joint.yaml"), ("watch", "joint")):
             subprocess.run(hub.command(*QUORATE, *words), cwd=root, check=True)

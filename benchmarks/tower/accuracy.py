@@ -78,7 +78,7 @@ def _siglip(precision: str) -> OpenClip:
 
 
 def _proposed(images: Path) -> dict[str, Any]:
-    proposed = quorate.init(images, verbose=False)
+    proposed = quorate.init(images, verbose=False) | {"use_all_labels": False}
     proposed["model"]["backbone"]["params"]["precision"] = "fp32"
     return proposed | {"evaluate": LAST_ONLY}
 

@@ -68,7 +68,8 @@ def prediction(clip: Clip, backbone: Choice, images: Path, photo: Path, repetiti
 
 
 def _proposed(images: Path, backbone: Choice) -> dict[str, Any]:
-    return quorate.init(images, verbose=False) | {"model": {"backbone": backbone.model_dump(mode="json")}}
+    changes = {"model": {"backbone": backbone.model_dump(mode="json")}, "use_all_labels": False}
+    return quorate.init(images, verbose=False) | changes
 
 
 def _python(*arguments: str) -> None:

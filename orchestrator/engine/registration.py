@@ -35,6 +35,9 @@ TOO_OLD = "its worker is of an older version than this run"
 MASKS_NEED_FOLDS = "masks hide the sums of a fold only if all sites have folds"
 WITHOUT_ALL_LABELS = "a new run with use_all_labels: false can take it"
 
+MOST_MASKED_CLASSES = 12
+"""With SigLIP the first update then has 58 MB: below the limit of an invited key holder, and 47 s at 10 Mbit/s."""
+
 EARLIER_REFUSALS = ("this site sends only ", "this site needs sums of ", "this site is enrolled with ", "the run uses ")
 """How the messages begin with which sites up to release 0.5 refuse every task of a kind."""
 
@@ -161,14 +164,21 @@ def against_all_labels(experiment: Experiment, found: CheckedDescriptions) -> st
     older = [site for site, reason in found.refused.items() if reason.startswith(TOO_OLD)]
     if older and experiment.use_all_labels:
         return f"{', '.join(older)} must be upgraded for use_all_labels"
+    is_large = experiment.sites and experiment.model.inner_blocks and _has_masked_folds(experiment)
+    if is_large and len(experiment.model.classes or classes_of(found.fitting)) > MOST_MASKED_CLASSES:
+        return f"with masks and inner blocks, the folds of more than {MOST_MASKED_CLASSES} classes are too large"
     unfit = [d.site or "the pool" for d in found.fitting if _lacks_folds(experiment, d)]
     return f"{', '.join(unfit)} cannot cross-validate, and {MASKS_NEED_FOLDS}" if unfit else ""
 
 
 def _lacks_folds(experiment: Experiment, found: Description) -> bool:
     """Whether a client would add nothing to the sums for each fold, so that masks would not hide those of others."""
-    has_masked_folds = experiment.use_all_labels and experiment.secure_aggregation and not experiment.privacy
-    return bool(has_masked_folds) and any(split.train and not split.cross_validated for split in found.clients.values())
+    splits = found.clients.values()
+    return _has_masked_folds(experiment) and any(split.train and not split.cross_validated for split in splits)
+
+
+def _has_masked_folds(experiment: Experiment) -> bool:
+    return bool(experiment.use_all_labels and experiment.secure_aggregation and not experiment.privacy)
 
 
 def classes_of(descriptions: Iterable[Description]) -> tuple[str, ...]:

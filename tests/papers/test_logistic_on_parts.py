@@ -107,7 +107,10 @@ def test_owners_get_that_model_too_if_the_statistics_validate_worse():
 def test_the_first_update_has_no_moments_between_parts():
     method = Logistic(Logistic.Params())
     form = method.form(method.init(setting()).tensors[ALL])
-    assert sum(form[name].numel() for name in method.traits.once) == 17 * 18 // 2 + 4 * (25 * 26 // 2) + CLASSES
+    assert (
+        sum(t.numel() for name, t in form.items() if name in method.traits.once)
+        == 17 * 18 // 2 + 4 * (25 * 26 // 2) + CLASSES
+    )
 
 
 def test_impossible_moments_of_the_statistics_are_refused():

@@ -9,6 +9,7 @@ from torch.nn import functional
 from quorate.schemas.messages import ALL
 from quorate.workers import folds
 from quorate.workers.method import Client, Examples
+from quorate.workers.methods import _sketch, logistic
 from quorate.workers.methods.logistic import Logistic
 from quorate.workers.tensors import generator
 from tests.support import toys
@@ -92,3 +93,28 @@ def test_each_fold_is_left_out_by_two_models_and_chooses_only_with_these():
     assert (~folds.learns(numbers)).sum(dim=1).tolist() == [2, 2, 2, 2, 2, 0, 6]
     assert not (folds.votes(numbers).amax(dim=1).bool() & folds.learns(numbers)).any()
     assert folds.votes(numbers).sum(dim=2)[2].tolist() == [1, 0, 1, 0, 1, 0]  # the delivered model, and both neighbours
+
+
+def test_the_outline_has_not_seen_the_folds_that_set_and_test_its_flag(monkeypatch):
+    monkeypatch.setattr(logistic, "first_outline", lambda _: {"familiar.mean": torch.zeros(DIM)})
+    monkeypatch.setattr(
+        toys, "setting", lambda *given, _made=toys.setting, **more: replace(_made(*given, **more), _flags=True)
+    )
+    train, other = drawn(COUNT, 1), functional.normalize(torch.randn(COUNT, DIM, generator=generator(3)), dim=1)
+
+    def outline(changed):
+        examples = Examples(torch.where(changed[:, None], other, train.x), train.y)
+        return trained(examples, FOLD_OF, versions=1, **ONE)[2]["familiar.spreads"]
+
+    assert outline(FOLD_OF < 2) == outline(FOLD_OF < 0) < outline(FOLD_OF == 2)
+
+
+def test_a_sketch_of_a_sixth_of_the_columns_keeps_the_mean_the_variance_and_the_main_direction():
+    main = functional.normalize(torch.randn(384, generator=generator(0)), dim=0)
+    x = 1 + 0.3 * torch.randn(500, 384, generator=generator(1)) + 4 * torch.randn(500, 1, generator=generator(2)) * main
+    (sketch,) = _sketch.sketches(Examples(x, torch.zeros(500)), [384])
+    gram, x = _sketch.estimated_gram(sketch.double()) / 500, functional.normalize(x, dim=1).double()
+    covariance = gram[:-1, :-1] - torch.outer(gram[-1, :-1], gram[-1, :-1])
+    assert sketch.shape == (385, 65) and torch.allclose(gram[-1, :-1], x.mean(dim=0), atol=1e-6)
+    assert float(covariance.trace()) == pytest.approx(float(x.var(dim=0, correction=0).sum()), rel=1e-3)
+    assert abs(torch.linalg.eigh(covariance).eigenvectors[:, -1].float() @ main) > 0.95

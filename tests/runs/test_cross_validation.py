@@ -9,6 +9,7 @@ from PIL import Image
 
 import quorate
 from quorate.infra.formats.yaml_files import Document
+from quorate.orchestrator.engine.registration import CheckedDescriptions, against_all_labels
 from quorate.orchestrator.experiment.loader import parse_experiment, plan
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Setting, SiteData
@@ -184,6 +185,13 @@ def test_with_masks_one_site_without_folds_makes_all_keep_their_split(tmp_path):
     assert images_tested(outcome) == {"north": 6, "south": 6}
     assert any("north cannot cross-validate, and masks" in warning for warning in outcome.report.warnings)
     assert not SiteRecords(tmp_path / "south/private").read("r").folds
+
+
+@pytest.mark.parametrize(("classes", "is_too_large"), [(12, False), (13, True)])
+def test_masked_folds_of_many_classes_with_inner_blocks_are_too_large(classes, is_too_large):
+    model = {"inner_blocks": True, "classes": [f"c{i}" for i in range(classes)]}
+    obstacle = against_all_labels(experiment(model=model, secure_aggregation=True, **ALL_LABELS), CheckedDescriptions())
+    assert ("more than 12 classes are too large" in obstacle) == is_too_large
 
 
 def test_with_masks_a_late_site_without_folds_is_refused(tmp_path, monkeypatch):

@@ -24,7 +24,7 @@ from quorate.schemas.messages import ALL
 from quorate.workers.folds import CHOICES, LEFT_OUT, MODELS, NO_FOLD, OUTSIDE_THE_OUTLINE, VALIDATION, models_without
 from quorate.workers.inference._familiar import first_outline, outline
 from quorate.workers.method import _FAMILIAR, INNER, SOLVER, Client, Examples, Method, State, Traits, Update, added
-from quorate.workers.methods import _admm, _class_means, _stand_ins
+from quorate.workers.methods import _admm, _class_means, _sketch, _stand_ins
 from quorate.workers.methods._admm import (  # noqa: F401  earlier releases had them all here
     BIAS_PENALTY,
     CHUNK,
@@ -51,15 +51,15 @@ from quorate.workers.methods._candidates import (
 )
 from quorate.workers.methods._moments import symmetric
 from quorate.workers.setting import Setting
-from quorate.workers.tensors import Tensors, below
+from quorate.workers.tensors import Tensors
 from quorate.workers.training import accuracy
 
 GRAM, COUNTS = "gram", "counts"
 """The sums that are sent once: the upper triangle of the embedding's Z^T Z, and the images per class."""
 _INNER_GRAM = INNER + GRAM
 """Also sent once: such a triangle for each vector of statistics."""
-UNSEEN = "unseen."
-"""With cross-validation, the names of the same triangles for the images outside the outline begin with this."""
+SKETCH, _INNER_SKETCH = "sketch", INNER + "sketch"
+"""With cross-validation, also sent once: the sketches of the images that the outline may see."""
 START = "start"
 """The server tensor of each part with its head of version 0, which is the prior."""
 MARKS = "marks"
@@ -113,7 +113,7 @@ class Logistic(Method):
     )
     traits = Traits(
         lossy=False, discounted=False, aggregates=False, incremental=True, inner_blocks=True, cross_validates=True,
-        once=(GRAM, COUNTS, _INNER_GRAM, UNSEEN + GRAM, UNSEEN + _INNER_GRAM),
+        once=(GRAM, COUNTS, _INNER_GRAM, SKETCH, _INNER_SKETCH),
     )  # fmt: skip
     per_unit = "clipped_logistic"
     _has_outline = True
@@ -179,18 +179,16 @@ class Logistic(Method):
 
     def form(self, model: Tensors) -> Tensors:
         """The sums."""
-        classes = len(model["weight"])
-        first, *others = ((width + 1) * (width + 2) // 2 for width in _widths(model))
-        grams: dict[str, tuple[int, ...]] = {GRAM: (first,)}
-        if others:
-            grams[_INNER_GRAM] = (len(others), others[0])
-        shapes = {GRAM: grams[GRAM], COUNTS: (classes,)} | grams
+        classes, widths = len(model["weight"]), _widths(model)
+        triangles = [torch.empty((width + 1) * (width + 2) // 2, device="meta") for width in widths]
+        once = _by_part(GRAM, triangles) | {COUNTS: torch.empty(classes, device="meta")}
         if CHOICES in model:
-            shapes |= {UNSEEN + name: shape for name, shape in grams.items()}
+            once |= _by_part(SKETCH, [torch.empty(w + 1, len(_sketch.columns(w)), device="meta") for w in widths])
+        shapes: dict[str, tuple[int, ...]] = {}
         for solver in self._solvers_of(model):
             shapes |= dict(zip(solver.names(PRODUCTS), solver.shapes(classes), strict=True))
             shapes[solver.scores] = (solver.count,)
-        return {name: torch.empty(shape, device="meta") for name, shape in shapes.items()}
+        return once | {name: torch.empty(shape, device="meta") for name, shape in shapes.items()}
 
     def train(self, client: Client) -> Update:
         """Move the targets one step, score the candidates, and send how the client's sums have changed."""
@@ -218,7 +216,7 @@ class Logistic(Method):
         if GRAM not in update:
             return ""
         images, counts = float(update[GRAM][-1]), update[COUNTS].double()
-        largest = max(float(t.abs().max()) for name, t in update.items() if name.endswith(GRAM))
+        largest = max(float(t.abs().max()) for name, t in update.items() if name.endswith((GRAM, SKETCH)))
         if images < 1 or largest > 1.001 * images or counts.min() < 0 or counts.sum() > 1.001 * images:
             return f"these moments are impossible for {images:g} images"
         return ""
@@ -291,10 +289,9 @@ def _grams(sums: Tensors, widths: tuple[int, ...]) -> _admm.Parts:
 
 def _outlined(grams: _admm.Parts, sums: Tensors) -> _admm.Parts:
     """The moments of the images that the outline may see."""
-    if UNSEEN + GRAM not in sums:
+    if SKETCH not in sums:
         return grams
-    unseen = _grams(below(UNSEEN, sums), tuple(len(gram) - 1 for gram in grams))
-    return [gram - left_out for gram, left_out in zip(grams, unseen, strict=True)]
+    return [_sketch.estimated_gram(sketch) for sketch in (sums[SKETCH], *sums.get(_INNER_SKETCH, ()))]
 
 
 def _means(model: Tensors, sums: Tensors) -> torch.Tensor:
@@ -343,17 +340,19 @@ def _scores(
 
 
 def _moments(examples: Examples, classes: int, widths: tuple[int, ...], folds: torch.Tensor | None = None) -> Tensors:
-    moments = _triangles(examples, widths) | {COUNTS: functional.one_hot(examples.y, classes).sum(dim=0).float()}
+    counts = functional.one_hot(examples.y, classes).sum(dim=0).float()
+    moments = _by_part(GRAM, _admm.second_moments(examples, widths)) | {COUNTS: counts}
     if folds is None:
         return moments
-    is_unseen = torch.isin(folds, folds.new_tensor(OUTSIDE_THE_OUTLINE))
-    unseen = _triangles(Examples(examples.x[is_unseen], examples.y[is_unseen]), widths)
-    return moments | {UNSEEN + name: triangle for name, triangle in unseen.items()}
+    is_outlined = ~torch.isin(folds, folds.new_tensor(OUTSIDE_THE_OUTLINE))
+    outlined = Examples(examples.x[is_outlined], examples.y[is_outlined])
+    return moments | _by_part(SKETCH, _sketch.sketches(outlined, widths))
 
 
-def _triangles(examples: Examples, widths: tuple[int, ...]) -> Tensors:
-    gram, *others = _admm.second_moments(examples, widths)
-    return {GRAM: gram, _INNER_GRAM: torch.stack(others)} if others else {GRAM: gram}
+def _by_part(name: str, parts: _admm.Parts) -> Tensors:
+    """The tensor of the embedding, and those of the statistics as one."""
+    first, *others = parts
+    return {name: first, INNER + name: torch.stack(others)} if others else {name: first}
 
 
 def _marks(examples: Examples) -> torch.Tensor:
