@@ -16,8 +16,10 @@ from benchmarks.photos.experiments import BACKBONE
 from quorate.infra import settings
 from quorate.schemas import experiment
 from quorate.schemas.messages import ALL
+from quorate.schemas.splits import FOLDS
 from quorate.workers.data._statistics import UnitParts, image_features
 from quorate.workers.data.features import Features
+from quorate.workers.folds import MODELS, learns
 from quorate.workers.method import INNER, Client, Examples
 from quorate.workers.methods._admm import PRODUCTS
 from quorate.workers.methods._moments import symmetric
@@ -53,27 +55,39 @@ def read_from_sums(setting: Setting, x: torch.Tensor, images: int) -> dict[str, 
     """The tests on a sum over so many of these features, with the embedding's part of it and with all parts.
 
     `member` is the AUC with which they tell its images from others, and `label` the share of labels that they read.
+    `label_folds` is that share with all parts in a cross-validated run, without knowing the fold of an image.
     """
     x = x[torch.randperm(len(x), generator=generator(0))]
     y = torch.randint(CLASSES, (images,), generator=generator(1))
-    setting = replace(setting, texts=torch.zeros(CLASSES, setting.dim))
+    setting = replace(
+        setting, texts=torch.zeros(CLASSES, setting.dim), experiment=setting.experiment.with_all_labels(True)
+    )
     method, examples = Logistic(Logistic.Params()), Examples(x[:images], y)
-    sent = method.train(Client("all", 0, setting, method.init(setting).tensors[ALL], examples, examples)).tensors
+    model, fold_of = method.init(setting).tensors[ALL], torch.arange(images) % FOLDS
+    sent = method.train(Client("all", 0, setting, model, examples, examples, folds=fold_of)).tensors
     count = min(PROBES, images)
     probes = torch.split(torch.cat([x[:count], x[-count:]]), [setting.dim, *setting.statistics], dim=1)
-    distances, logits = [], []
+    distances, logits, by_fold = [], [], []
     for part, (features, triangle) in enumerate(zip(probes, (sent[GRAM], *sent[INNER + GRAM]), strict=True)):
         rows = functional.pad(features.double(), (0, 1), value=1.0)
         gram = symmetric(triangle.double(), rows.shape[1]) + RIDGE * images**0.5 * torch.eye(rows.shape[1])
         solved = torch.linalg.solve(gram, rows.T).T
         distances.append((solved * rows).sum(dim=1).abs().log())
         logits.append(solved[:count] @ sent[f"{INNER}{part}.{PRODUCTS}"][:, 0].double().T)
+        by_fold.append(solved[:count] @ _of_folds(sent[f"{INNER}{part}.{PRODUCTS}"]).flatten(0, 1).T)
     found = {}
     for name, parts in {"embedding": 1, "inner_blocks": len(probes)}.items():
         found[f"member_{name}"] = roc_auc_score([0] * count + [1] * count, torch.stack(distances[:parts]).mean(dim=0))
         read = torch.stack(logits[:parts]).mean(dim=0).argmax(dim=1)
         found[f"label_{name}"] = float((read == y[:count]).float().mean())
-    return found
+    read = torch.stack(by_fold).mean(dim=0).argmax(dim=1) // FOLDS
+    return found | {"label_folds": float((read == y[:count]).float().mean())}
+
+
+def _of_folds(products: torch.Tensor) -> torch.Tensor:
+    """The first candidate's sums (K, FOLDS, D + 1) of each fold, from those of the models that leave out two."""
+    of_models = products.double().unflatten(1, (MODELS, -1))[:, 1:, 0]
+    return torch.linalg.solve(learns(torch.arange(FOLDS))[:, 1:].T.double(), of_models)
 
 
 if __name__ == "__main__":

@@ -58,6 +58,17 @@ def test_join_says_it_before_the_invitation_is_used(monkeypatch, capsys):
     assert [truth for truth in TRUTHS if truth not in told] == []
 
 
+def test_a_site_learns_what_folds_show_and_how_to_refuse_them(tmp_path):
+    logistic, page = {"method": {"name": "logistic"}}, PAGE.with_name("cross-validation.md").read_text()
+    for told in (words("check", "site.yaml"), approval(**logistic, use_all_labels=True)):
+        assert "the test images enter the sums too" in told and "cross_validation: false" in told
+    assert "test images enter" not in approval(**logistic)
+    assert f"| 5,000 | {_exposure.LABELS_READ[5000]} % | {_exposure.LABELS_READ_FROM_FOLDS} % |" in page
+    site_in(tmp_path, policy={"cross_validation": False})
+    told = words("check", "site.yaml")
+    assert "keeps its validation and test images out of the sums" in told and "sums for each fifth" not in told
+
+
 def test_a_site_is_not_warned_of_what_cannot_happen(tmp_path):
     private = approval(method={"name": "clipped_logistic"}, privacy={"epsilon": 3, "unit": "image"})
     assert "a clipped sum" in private and "epsilon 3 limits" in private and "gave away" not in private

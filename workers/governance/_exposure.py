@@ -15,6 +15,9 @@ LABELS_READ = {2000: 95, 5000: 75}
 docs/inner-blocks.md has the whole table.
 """
 
+LABELS_READ_FROM_FOLDS = 85
+"""The same for 5,000 images with cross-validation. docs/cross-validation.md has the table."""
+
 
 def may_leave(site: SiteData) -> list[Disclosure]:
     """What leaves in the most revealing run that the site works for, without what it withholds there."""
@@ -53,9 +56,9 @@ def of_folds(policy: Policy) -> Iterator[str]:
         yield "this site keeps its validation and test images out of the sums, also in a run with use_all_labels"
         return
     yield (
-        "with use_all_labels, all images enter the sums, test images too, and the sums of each fifth can be worked "
-        "out; they show as much as those of a site with a fifth of the images. `policy: {cross_validation: false}` "
-        "prevents that"
+        "with use_all_labels, the test images enter the sums too, and the sums of each fifth of the images can be "
+        f"worked out; in the trial, 5,000 images then gave away {LABELS_READ_FROM_FOLDS} % of their labels instead of "
+        f"{LABELS_READ[5000]} %. `policy: {{cross_validation: false}}` prevents that"
     )
 
 
