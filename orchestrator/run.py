@@ -215,7 +215,9 @@ def outcome(commits: Commits) -> Outcome:
     report = summary.build_report(commits.run, events, sha256)
     personal = personal_models.read_stored(commits.blobs, events, report)
     split = Setting.model_validate_json(commits.blobs.get(commit.setting)).split if commit else None
-    return Outcome(report, events, tensors, commit, _best(commits), personal=personal, split=split)
+    is_last = commits.is_last_the_best()
+    best = Version(commit.version, tensors, commit.assignment) if commit and is_last else _best(commits)
+    return Outcome(report, events, tensors, commit, best, personal=personal, split=split)
 
 
 def _best(commits: Commits) -> Version | None:

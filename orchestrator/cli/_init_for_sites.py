@@ -9,6 +9,7 @@ import click
 from quorate.infra.access.key_folder import KeyFolder
 from quorate.infra.access.keyring import Member
 from quorate.infra.settings import Settings
+from quorate.infra.sites._classes import announced
 from quorate.orchestrator.api.findings import Findings
 from quorate.orchestrator.cli.keys import keyed_settings
 from quorate.orchestrator.cli.site_checks import check_sites
@@ -35,7 +36,8 @@ def write_experiment(target: Path, backbone: str | None) -> None:
     if not sites:
         raise ConfigError("no site has joined yet", hint="`quorate site list` shows who is invited")
     no_masks = _why_no_masks(environment, joined, len(sites))
-    text, experiment = joint_experiment(run_name(target), sites, backbone, masks=not no_masks)
+    classes = {name for names in announced(environment, set(sites)).values() for name in names}
+    text, experiment = joint_experiment(run_name(target), sites, backbone, masks=not no_masks, classes=len(classes))
     target.write_text(text, encoding="utf-8")
     click.echo(plain(f"wrote {target} for {counted(len(sites), 'site')}: {listed(sites)}"))
     left_out = [name for name, member in members.items() if name not in joined and member.invited_as != "key-holder"]

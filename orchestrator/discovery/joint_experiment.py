@@ -31,13 +31,18 @@ rounds:
 {evaluate}"""
 
 
-def joint_experiment(name: str, sites: Sequence[str], backbone: str | None, *, masks: bool) -> tuple[str, Experiment]:
-    """The text and its experiment. backbone: a bundled one or one on the hub; by default that for photographs."""
+def joint_experiment(
+    name: str, sites: Sequence[str], backbone: str | None, *, masks: bool, classes: int = 0
+) -> tuple[str, Experiment]:
+    """The text and its experiment. backbone: a bundled one or one on the hub; by default that for photographs.
+
+    classes: how many the sites have announced.
+    """
     text = TEXT.format(
         name=json.dumps(name),
         sites=json.dumps(list(sites)),
         model=_model_text(backbone or SIGLIP),
-        all_labels=new_experiment.ALL_LABELS,
+        all_labels=new_experiment.labels_text(classes),
         masks=json.dumps(masks),
         evaluate=new_experiment.PERSONAL,
     )

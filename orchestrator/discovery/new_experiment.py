@@ -62,8 +62,6 @@ rounds:
   floor: {floor}  # with how many a round may close at its deadline
 {evaluate}"""
 _INNER_BLOCKS = "\n  inner_blocks: true  # also use texture from inside the image tower"
-ALL_LABELS = "use_all_labels: true  # learn from all images, and test by cross-validation"
-FEWER_LABELS = "use_all_labels: false  # true learns from all images, but sends six times as much"
 MOST_CROSS_VALIDATED, MOST_CLASSES_IN_FOLDS = 5000, 20
 """More images gain little from cross-validation, and with more classes its updates are large."""
 PERSONAL = """\
@@ -187,8 +185,14 @@ def _hold_out_text(data: Data) -> str:
     return f"hold_out: {json.dumps(data.hold_out, ensure_ascii=False)}" if data.hold_out else "# hold_out: [DOMAIN]"
 
 
+def labels_text(classes: int, images: int = 0) -> str:
+    """The line with `use_all_labels` for so many classes and images, as far as they are known."""
+    if images <= MOST_CROSS_VALIDATED and classes <= MOST_CLASSES_IN_FOLDS:
+        return "use_all_labels: true  # learn from all images, and test by cross-validation; false sends a sixth"
+    return "use_all_labels: false  # true learns from all images, but sends six times as much"
+
+
 def _method_text(images: Images) -> str:
     if images.objective == "single_label":
-        is_small = len(images) <= MOST_CROSS_VALIDATED and len(images.classes) <= MOST_CLASSES_IN_FOLDS
-        return f"method: logistic  # others: quorate list method\n{ALL_LABELS if is_small else FEWER_LABELS}"
+        return f"method: logistic  # others: quorate list method\n{labels_text(len(images.classes), len(images))}"
     return f"objective: {images.objective}\nmethod: fedavg  # others: quorate list method"

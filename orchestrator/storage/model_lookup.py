@@ -242,6 +242,8 @@ def _stored_run(wanted: Wanted) -> StoredRun | None:
 
 def _best_version(stored: StoredRun) -> int:
     final = stored.commits.final()
+    if final and stored.commits.is_last_the_best():
+        return final.version
     if final is None or final.best is None:
         raise ConfigError(f"run {stored.commits.run} has no best version", hint="it is chosen when the run ends")
     return final.best.version

@@ -6,6 +6,7 @@ import pytest
 
 from quorate.infra.access.key_folder import KeyFolder
 from quorate.infra.sites.address import FILE, PublicAddress
+from quorate.orchestrator.cli import _init_for_sites
 from quorate.orchestrator.experiment.loader import plan, read_experiment
 from tests.support.site_federation import command
 from tests.support.toys import paint
@@ -46,6 +47,14 @@ def test_the_sites_get_the_model_and_the_evaluation_of_a_folder_of_photographs(k
     assert (joint.model, joint.method, joint.evaluate) == (folder.model, folder.method, folder.evaluate)
     assert joint.evaluate.personal and joint.model.inner_blocks and "@" in joint.model.backbone.params["repo"]
     assert (joint.rounds.in_flight, joint.rounds.quorum, joint.rounds.floor) == (2, 2, 1)
+
+
+@pytest.mark.parametrize(("classes", "uses_all"), [(20, True), (21, False)])
+def test_all_labels_are_used_unless_the_sites_have_many_classes(keys, monkeypatch, classes, uses_all):
+    names = [f"c{i}" for i in range(classes)]
+    monkeypatch.setattr(_init_for_sites, "announced", lambda *_: {"north": names[:15], "south": names[5:]})
+    join(keys, "south", "north")
+    assert written()[0].use_all_labels == uses_all
 
 
 def test_masks_need_three_sites_and_a_key_holder_that_has_joined(keys):
