@@ -81,7 +81,7 @@ def adapt(
     grouped_pairs: pairs of validation images that are of one group, or copies.
     """
     classes, sign = joint.shape[1], -1 if balanced else 1
-    mix = sign * _log_frequencies(train, classes)
+    mix = sign * _log_frequencies(train if len(train) else val, classes)
     parts = torch.stack([joint, own.validation if own else joint, mix.expand_as(joint)], dim=2)
     blends = torch.cartesian_prod(*map(torch.tensor, (JOINT, OWN if own else (0.0,), MIX)))
     losses = torch.stack([brier(parts @ blend, val, balanced) for blend in blends])

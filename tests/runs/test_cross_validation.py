@@ -15,6 +15,7 @@ from quorate.orchestrator.storage.model_lookup import Wanted, in_store
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Setting, SiteData
 from quorate.workers.data.run_split import SiteRecords
+from quorate.workers.execution import alone
 from quorate.workers.execution.resources import Resources
 from quorate.workers.governance.approvals import Approvals, as_agreed, experiment_hash
 from tests.support import late_site
@@ -135,6 +136,14 @@ def test_the_key_has_no_effect_where_a_run_needs_its_split(changes):
     assert "use_all_labels" not in parsed.model_dump()
     with pytest.raises(ConfigError, match="leave out use_all_labels"):
         plan(parsed.with_all_labels(True))
+
+
+@pytest.mark.slow
+def test_the_personal_model_that_an_owner_keeps_is_tuned_on_all_its_images(monkeypatch):
+    tuned_on, adapt = [], alone.adapt
+    monkeypatch.setattr(alone, "adapt", lambda *given, **more: tuned_on.append(len(given[3])) or adapt(*given, **more))
+    run("own", noise("images", 10), evaluate={"personal": True, "per_class": False}, rounds={"versions": 1})
+    assert tuned_on == [2, 2, 2, 2, 2, 10] * 2
 
 
 @pytest.mark.slow

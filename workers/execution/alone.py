@@ -52,6 +52,13 @@ class Alone:
         repeated = grouped_pairs(turn.val.unit_numbers)
         return adapt(joint, own if cached else None, train, val, balanced, grouped_pairs=repeated)
 
+    def personal_on_all_folds(self, heads: Sequence[Head], *, balanced: bool, cached: bool) -> Tensors:
+        """The personal model that an owner keeps after cross-validation. heads: the own model of each fold."""
+        parts, tested = self.joint.owner.parts, self.joint.test
+        own = OwnModel(self.fit(self.joint.kept, balanced=balanced).head, self.scored(heads).logits)
+        turn = Turn(parts.with_turn(parts.tested, parts.test), tested, self.joint.kept.test)
+        return self.personal(turn, own, balanced=balanced, cached=cached)
+
     def scored(self, heads: Sequence[Head]) -> Scored:
         """The test images, each by the head of its turn."""
         scores = [head(self._test(turn)) for head, turn in zip(heads, self.joint.tests, strict=True)]
@@ -117,17 +124,18 @@ def compare(
     features: of all images of the owner. cached: the joint model takes them as its input.
     """
     alone, spec = Alone(found, features, setting, until), setting.experiment.evaluate
-    balanced, tests = spec.score != "accuracy", len(found.tests)
-    turns = found.turns if spec.personal and found.turns else found.tests
-    own = [alone.fit(turn, balanced=balanced) for turn in turns]
-    pairs = zip(turns, own, strict=True)
+    balanced = spec.score != "accuracy"
+    own = [alone.fit(turn, balanced=balanced) for turn in found.tests]
+    pairs, heads = zip(found.tests, own, strict=True), [model.head for model in own]
     personal = [alone.personal(*pair, balanced=balanced, cached=cached) for pair in pairs if spec.personal]
-    kept, heads = personal[0] if personal else {}, [model.head for model in own[-tests:]]
+    kept = personal[0] if personal else {}
+    if personal and found.owner.parts.test_folds:
+        kept = alone.personal_on_all_folds(heads, balanced=balanced, cached=cached)
     if not len(found.test.y) or not found.zero_shot:
         return Comparison(None, kept, None, heads=heads)
     models = {"zero_shot": found.zero_shot, "joint": found.test, "alone": alone.scored(heads)}
     if personal:
-        models["personal"] = alone.blended(personal[-tests:])
+        models["personal"] = alone.blended(personal)
     if spec.per_class:
         counts = indicators(found.train, len(heads[0].bias)).sum(dim=0)
         models["commonest"] = _scored((counts - len(found.train) / 2).expand(len(found.test.y), -1), found.test.y)
