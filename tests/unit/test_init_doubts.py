@@ -303,7 +303,9 @@ def test_dicom_files_that_are_no_scans_are_counted_and_left_out() -> None:
 def test_simulated_owners_can_be_tested_with_any_seed_and_check_names_those_that_cannot() -> None:
     photos("data/{c}/{p}{i}.png", p=range(4))
     found("data")
+    split = {"model": TOY, "use_all_labels": False}
     for seed in range(3):
-        assert "no test image" not in str(quorate.check("e.yaml", model=TOY, seed=seed).warnings)
-    partition = {"params": {"alpha": 0.001, "at_least": 1}}
-    assert "no test image" in str(quorate.check("e.yaml", model=TOY, data={"partition": partition}).warnings)
+        assert "no test image" not in str(quorate.check("e.yaml", seed=seed, **split).warnings)
+    data = {"partition": {"params": {"alpha": 0.001, "at_least": 1}}}
+    assert "no test image" in str(quorate.check("e.yaml", data=data, **split).warnings)
+    assert "no test image" not in str(quorate.check("e.yaml", data=data, model=TOY).warnings)  # folds test every image
