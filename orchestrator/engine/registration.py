@@ -31,14 +31,16 @@ PAUSE_S, LONGEST_PAUSE_S = 5.0, 30.0
 UNKNOWN_PRECISION = "open_clip: precision: Input should be 'fp32', 'bf16' or 'fp16'"
 """What workers before 0.7 say of the experiment that `quorate init` writes."""
 
-TOO_OLD = "its worker is of an older version than this run"
+OTHER_VERSION = "the run uses "
+"""How the message of a worker begins that does not know a key of the experiment."""
+
 MASKS_NEED_FOLDS = "masks hide the sums of a fold only if all sites have folds"
 WITHOUT_ALL_LABELS = "a new run with use_all_labels: false can take it"
 
 MOST_MASKED_CLASSES = 12
 """With SigLIP the first update then has 58 MB: below the limit of an invited key holder, and 47 s at 10 Mbit/s."""
 
-EARLIER_REFUSALS = ("this site sends only ", "this site needs sums of ", "this site is enrolled with ", "the run uses ")
+EARLIER_REFUSALS = ("this site sends only ", "this site needs sums of ", "this site is enrolled with ", OTHER_VERSION)
 """How the messages begin with which sites up to release 0.5 refuse every task of a kind."""
 
 
@@ -63,7 +65,7 @@ class Registration:
     def fail(self, failure: TaskFailure) -> None:
         """Refuse a site that says it cannot take part."""
         reason = refusal(failure.message)
-        if reason.startswith(TOO_OLD) and self._agreed().experiment.use_all_labels:
+        if reason.startswith(OTHER_VERSION) and self._agreed().experiment.use_all_labels:
             reason += f"; or {WITHOUT_ALL_LABELS}"
         self._join(self.state.open[failure.task_id], None, reason)
 
@@ -137,7 +139,7 @@ def refusal(message: str) -> str:
     if not message.startswith("the setting is not understood: unknown key"):
         return message
     run = f"Quorate {__version__}"
-    return f"{TOO_OLD} ({run}): install the same version on both machines"
+    return f"its worker is of an older version than this run ({run}): install the same version on both machines"
 
 
 def objection(
@@ -161,7 +163,7 @@ def objection(
 
 def against_all_labels(experiment: Experiment, found: CheckedDescriptions) -> str:
     """Why a run that begins must do without `use_all_labels`; empty if it need not."""
-    older = [site for site, reason in found.refused.items() if reason.startswith(TOO_OLD)]
+    older = [site for site, reason in found.refused.items() if reason.startswith(OTHER_VERSION)]
     if older and experiment.use_all_labels:
         return f"{', '.join(older)} must be upgraded for use_all_labels"
     is_large = experiment.sites and experiment.model.inner_blocks and _has_masked_folds(experiment)

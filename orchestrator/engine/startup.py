@@ -160,7 +160,7 @@ class Startup:
         """Begin again with the split that every site knows and allows."""
         reason = f"all owners keep the split 60/20/20: {obstacle}"
         self.journal.record("warned", self.clock.now(), 0, reason=reason)
-        self.plan = replace(self.plan, experiment=self.plan.experiment.with_all_labels(False))
+        self.plan = self.tasks.plan = replace(self.plan, experiment=self.plan.experiment.with_all_labels(False))
         self.answers.clear()
         return self._ask_for_descriptions("describe-again")
 

@@ -9,7 +9,7 @@ from quorate.orchestrator.engine import awaited_clients
 from quorate.orchestrator.engine.events import read, record_postponed
 from quorate.orchestrator.engine.liveness import LivenessMonitor
 from quorate.orchestrator.engine.publisher import OUTPUTS, Publisher
-from quorate.orchestrator.engine.registration import is_refusal, postponed, refusal
+from quorate.orchestrator.engine.registration import OTHER_VERSION, is_refusal, postponed, refusal
 from quorate.orchestrator.engine.senders import why_foreign
 from quorate.orchestrator.engine.task_state import ATTEMPTS, TaskState
 from quorate.orchestrator.experiment.plan import Plan
@@ -154,7 +154,8 @@ class StartupTasks(TaskState):
             if "this worker uses 0.3." in reason and self.plan.experiment.defaults != "0.3":
                 reason = f'{reason.removesuffix(")")}, or add defaults: "0.3" to the experiment)'
             self._answer(task, reason)
-            if task.site and is_refusal(failure, task.site):
+            is_asked_again = reason.startswith(OTHER_VERSION) and self.plan.experiment.use_all_labels
+            if task.site and is_refusal(failure, task.site) and not is_asked_again:
                 self.refuse(task.site, reason, self.journal, at)
         else:
             recent = [before for before in self.failures[task.task_id] if before > at - self.start_s]

@@ -247,8 +247,8 @@ def test_with_a_site_of_an_earlier_release_all_keep_their_split(tmp_path, monkey
     read, send, first = Resources.read_setting, Federation.send, {}
 
     def as_in_0_9(resources, ref) -> Setting:
-        if resources.site.name == "south" and b"use_all_labels" in resources.blobs.get(ref):
-            raise ConfigError("the setting is not understood: unknown key experiment.use_all_labels")
+        if resources.site.name == "south":
+            Setting.model_validate_json(resources.blobs.get(ref).replace(b"use_all_labels", b"unknown_key"))
         return read(resources, ref)
 
     def first_one_last(federation, task, site):
