@@ -252,7 +252,7 @@ def _run_to_end(
             reason += "; the run can be resumed"
     at, last = runtime.bus.clock.now(), commits.last()
     number = last.version if last else 0
-    best = loop.state.judged().best if loop else None
+    best = loop.state.judged().best if loop and not (last and last.has_folds) else None
     chosen = {"best": {"version": best.version, "validation": best.accuracy(best.sites)}} if best else {}
     coded = {"code": code} if code else {}
     journal.record("finished", at, number, status=status, reason=reason, **coded, **chosen, **_kept_at_sites(last))

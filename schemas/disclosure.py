@@ -151,8 +151,8 @@ DISCLOSURES = (
         {"ClientResult": "update payload_bytes", "BlobRef": "key sha256 size"},
     ),
     Disclosure(
-        "sums for each fifth of the images, test images included, and how many images are in folds",
-        {"Split": "cross_validated"},
+        "sums for each fifth of the images, test images included, and how many images and folds these are",
+        {"Split": "cross_validated empty_folds"},
         when="with `use_all_labels`, and never with `privacy`, a `min_count` or `cross_validation: false`",
         is_sent=lambda experiment: experiment.get("use_all_labels") and not experiment.get("privacy"),
         is_allowed=lambda policy: policy.allows_folds,

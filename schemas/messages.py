@@ -302,12 +302,14 @@ class Split(Frozen):
     """Numbers of images of one client or held-out domain.
 
     cross_validated: the training images that are in folds. They take the place of test images if there are none.
+    empty_folds: how many folds have none of them.
     """
 
     train: Count = 0
     val: Count = 0
     test: Count = 0
     cross_validated: Count = Field(default=0, exclude_if=operator.not_)
+    empty_folds: Count = Field(default=0, exclude_if=operator.not_)
 
     @property
     def images(self) -> int:

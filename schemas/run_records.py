@@ -229,6 +229,11 @@ class Commit(Frozen):
     journal: BlobRef
     since: NonNegativeInt | None = None
 
+    @property
+    def has_folds(self) -> bool:
+        """Whether any client cross-validates."""
+        return any(split.cross_validated for found in self.descriptions for split in found.clients.values())
+
 
 def home(client: str, assignment: Mapping[str, str], groups: Collection[str]) -> str:
     """The group of one client."""

@@ -19,8 +19,8 @@ from quorate.workers.method import SOLVER
 
 MODELS = 1 + FOLDS
 
-NO_FOLD, VALIDATION = FOLDS, FOLDS + 1
-"""What stands in place of a fold for a training image that all models learn from, and for a validation image."""
+NO_FOLD, VALIDATION, DELIVERED_ONLY = FOLDS, FOLDS + 1, FOLDS + 2
+"""What stands in place of a fold for an example that all models learn from, that none does, or only model 0."""
 
 OUTSIDE_THE_OUTLINE = (0, 1)
 """The folds that the outline of the training images leaves out: one sets the flag `unfamiliar`, and one tests it."""
@@ -58,10 +58,10 @@ def fold_numbers(parts: Parts) -> torch.Tensor:
 
 def learns(folds: torch.Tensor) -> torch.Tensor:
     """Whether each model learns from each image. folds: int64 (N,) -> bool (N, MODELS)."""
-    table = torch.ones(VALIDATION + 1, MODELS, dtype=torch.bool)
+    table = torch.ones(DELIVERED_ONLY + 1, MODELS, dtype=torch.bool)
     for fold in range(FOLDS):
         table[fold, models_without([fold])] = False
-    table[VALIDATION] = False
+    table[VALIDATION], table[DELIVERED_ONLY, 1:] = False, False
     return table.to(folds.device)[folds]
 
 

@@ -14,7 +14,7 @@ import click
 
 import quorate
 from benchmarks import markdown
-from benchmarks.photos.experiments import LAST_ONLY
+from benchmarks.photos.experiments import LAST_ONLY, Changes
 from quorate.infra import logs
 
 SHUFFLES, OUTER_FOLDS = 5, 5
@@ -55,9 +55,11 @@ def on_outside_images(images: Path, sets: Sequence[Path]) -> Figures:
             for file in outside:
                 Path("images", file.relative_to(images)).unlink()
             experiment = quorate.init("images", verbose=False)
+            evaluate = {"every": 0} if fold == 0 else LAST_ONLY
             for arm, uses_all in ARMS.items():
-                changes = {"evaluate": {"every": 0} if fold == 0 else LAST_ONLY, "use_all_labels": uses_all}
-                result = quorate.run(experiment, seed=shuffle, verbose=False, **changes)
+                result = quorate.run(
+                    experiment, seed=shuffle, evaluate=evaluate, use_all_labels=uses_all, verbose=False
+                )
                 yield from ((f"{row}: {arm}", share) for row, share in _figures(result, outside, foreign))
 
 
@@ -67,16 +69,16 @@ def _figures(result: quorate.Result, outside: Sequence[Path], foreign: Sequence[
         by_owner[file.parent.parent.name].append(file)
     answers = dict(zip(outside, result.answers(outside), strict=True))
     yield "accuracy on outside images", _accuracy(by_owner, answers)
-    yield "accuracy in the report", result.accuracy
+    yield "accuracy in the report", result.accuracy or 0.0
     yield "outside images flagged as unfamiliar", fmean(bool(answer["unfamiliar"]) for answer in answers.values())
     if foreign:
         yield "other sets flagged as unfamiliar", fmean(bool(row["unfamiliar"]) for row in result.answers(foreign))
     right = fmean(answer["class"] == file.parent.name for file, answer in answers.items())
     yield "confidence minus accuracy outside", fmean(answer["probability"] for answer in answers.values()) - right
-    if benefit := result.details.benefit:
-        yield "margin of the first question", benefit.own_images.mean.margin
-        yield "first question decided", abs(benefit.own_images.mean.sign)
-        personal = {}
+    if (benefit := result.details.benefit) and benefit.own_images and (first := benefit.own_images.mean):
+        yield "margin of the first question", first.margin or 0.0
+        yield "first question decided", abs(first.sign)
+        personal: dict[Path, Mapping[str, object]] = {}
         for owner, files in by_owner.items():
             personal |= dict(zip(files, quorate.load(result.folder, client=f"{owner}-0").answers(files), strict=True))
         yield "personal minus joint outside", _accuracy(by_owner, personal) - _accuracy(by_owner, answers)
@@ -91,9 +93,9 @@ def with_privacy(images: Path) -> Figures:
     with TemporaryDirectory(prefix="quorate-bench-") as folder, chdir(folder):
         experiment = quorate.init(images, verbose=False)
         for epsilon, seed, (arm, uses_all) in product(EPSILONS, range(SEEDS), ARMS.items()):
-            changes = {"privacy": {"epsilon": epsilon, "unit": "image"}, "evaluate": LAST_ONLY, "seed": seed}
+            changes: Changes = {"privacy": {"epsilon": epsilon, "unit": "image"}, "evaluate": LAST_ONLY, "seed": seed}
             result = quorate.run(experiment, use_all_labels=uses_all, verbose=False, **changes)
-            yield f"epsilon {epsilon}: {arm}", result.accuracy
+            yield f"epsilon {epsilon}: {arm}", result.accuracy or 0.0
 
 
 if __name__ == "__main__":

@@ -86,8 +86,8 @@ def read_from_sums(setting: Setting, x: torch.Tensor, images: int) -> dict[str, 
 
 def _of_folds(products: torch.Tensor) -> torch.Tensor:
     """The first candidate's sums (K, FOLDS, D + 1) of each fold, from those of the models that leave out two."""
-    of_models = products.double().unflatten(1, (MODELS, -1))[:, 1:, 0]
-    return torch.linalg.solve(learns(torch.arange(FOLDS))[:, 1:].T.double(), of_models)
+    of_models = products.double().view(len(products), MODELS, -1, products.shape[2])[:, 1:, 0]
+    return learns(torch.arange(FOLDS))[:, 1:].T.double().inverse() @ of_models
 
 
 if __name__ == "__main__":

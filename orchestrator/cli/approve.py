@@ -107,13 +107,13 @@ def _exposure_of(experiment: Experiment, site: Path, policy: Policy) -> Iterator
         if privacy.noise_by == "server":
             yield "the coordinator adds the noise, so it sees the updates, or with masks their sums, without noise"
     elif experiment.method.name == "logistic":
-        yield from _exposure.of_sums(_training_images(site))
+        yield from _exposure.of_sums(_training_images(site, experiment.use_all_labels and policy.allows_folds))
         yield from _exposure.of_folds(policy) if experiment.use_all_labels else ()
     else:
         yield "this run has no differential privacy, so its updates can reveal something about the images"
 
 
-def _training_images(site: Path) -> list[int]:
+def _training_images(site: Path, uses_all_labels: bool) -> list[int]:
     """Their number for each client, as a run would split them now; none if the images cannot be read."""
     from quorate.workers.data.owners import read_owners  # noqa: PLC0415
     from quorate.workers.execution.site import read_site  # noqa: PLC0415
@@ -123,7 +123,10 @@ def _training_images(site: Path) -> list[int]:
     except (ConfigError, DataError) as e:
         print_error(f"warning: the images cannot be counted: {e}")
         return []
-    return [len(owner.parts.train) for owner in owners.clients.values()]
+    clients = owners.clients.values()
+    if uses_all_labels:  # a test split that the data give stays out
+        return [len(owner.images) - owner.images.parts.count("test") for owner in clients]
+    return [len(owner.parts.train) for owner in clients]
 
 
 def _is_confirmed(sha256: str) -> bool:

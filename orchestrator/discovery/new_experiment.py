@@ -188,7 +188,7 @@ def _hold_out_text(data: Data) -> str:
 def labels_text(classes: int, images: int = 0) -> str:
     """The line with `use_all_labels` for so many classes and images, as far as they are known."""
     if images <= MOST_CROSS_VALIDATED and classes <= MOST_CLASSES_IN_FOLDS:
-        return "use_all_labels: true  # learn from all images, and test by cross-validation; false sends a sixth"
+        return "use_all_labels: true  # learn from all images, and test by cross-validation"
     return "use_all_labels: false  # true learns from all images, but sends six times as much"
 
 

@@ -34,7 +34,7 @@ UNKNOWN_PRECISION = "open_clip: precision: Input should be 'fp32', 'bf16' or 'fp
 OTHER_VERSION = "the run uses "
 """How the message of a worker begins that does not know a key of the experiment."""
 
-MASKS_NEED_FOLDS = "masks hide the sums of a fold only if all sites have folds"
+MASKS_NEED_FOLDS = "masks hide the sums of a fold only if all clients add to them"
 WITHOUT_ALL_LABELS = "a new run with use_all_labels: false can take it"
 
 MOST_MASKED_CLASSES = 12
@@ -59,7 +59,7 @@ class Registration:
         agreed = self._agreed()
         refused = objection(found, commit.descriptions, fingerprint=agreed.fingerprint, classes=agreed.classes or ())
         if not refused and _lacks_folds(agreed.experiment, found):
-            refused = f"it cannot cross-validate, and {MASKS_NEED_FOLDS}; {WITHOUT_ALL_LABELS}"
+            refused = f"it cannot fill all folds, and {MASKS_NEED_FOLDS}; {WITHOUT_ALL_LABELS}"
         self._join(task, None if refused else found, refused)
 
     def fail(self, failure: TaskFailure) -> None:
@@ -161,22 +161,22 @@ def objection(
     return "" if names else "it holds no data"
 
 
-def against_all_labels(experiment: Experiment, found: CheckedDescriptions) -> str:
+def against_all_labels(experiment: Experiment, found: CheckedDescriptions, classes: int) -> str:
     """Why a run that begins must do without `use_all_labels`; empty if it need not."""
     older = [site for site, reason in found.refused.items() if reason.startswith(OTHER_VERSION)]
     if older and experiment.use_all_labels:
         return f"{', '.join(older)} must be upgraded for use_all_labels"
     is_large = experiment.sites and experiment.model.inner_blocks and _has_masked_folds(experiment)
-    if is_large and len(experiment.model.classes or classes_of(found.fitting)) > MOST_MASKED_CLASSES:
+    if is_large and classes > MOST_MASKED_CLASSES:
         return f"with masks and inner blocks, the folds of more than {MOST_MASKED_CLASSES} classes are too large"
     unfit = [d.site or "the pool" for d in found.fitting if _lacks_folds(experiment, d)]
-    return f"{', '.join(unfit)} cannot cross-validate, and {MASKS_NEED_FOLDS}" if unfit else ""
+    return f"{', '.join(unfit)} cannot fill all folds, and {MASKS_NEED_FOLDS}" if unfit else ""
 
 
 def _lacks_folds(experiment: Experiment, found: Description) -> bool:
-    """Whether a client would add nothing to the sums for each fold, so that masks would not hide those of others."""
-    splits = found.clients.values()
-    return _has_masked_folds(experiment) and any(split.train and not split.cross_validated for split in splits)
+    """Whether a client would add nothing to the sums of some fold, so that masks would not hide those of others."""
+    training = (split for split in found.clients.values() if split.train)
+    return _has_masked_folds(experiment) and any(split.empty_folds or not split.cross_validated for split in training)
 
 
 def _has_masked_folds(experiment: Experiment) -> bool:

@@ -115,9 +115,12 @@ class Startup:
         Raises RunFailed if fewer than `floor` clients would train.
         """
         asked = self._ask_for_descriptions()
-        if obstacle := against_all_labels(self.plan.experiment, self._described(asked)):
-            asked = self._ask_without_all_labels(obstacle)
         found = self._described(asked)
+        with self._failing_the_run():
+            classes = starting_model.classes_of(self.plan.experiment, classes_of(found.fitting))
+        if obstacle := against_all_labels(self.plan.experiment, found, len(classes)):
+            asked = self._ask_without_all_labels(obstacle)
+            found = self._described(asked)
         later = [*self.tasks.open.values(), *self.tasks.expired.values()]
         if encodes_first(self.plan):  # a site encodes before it answers this task; the one in its queue is ignored
             later = [t.model_copy(update={"task_id": f"v0-invite-{t.site}"}) for t in later]

@@ -205,8 +205,8 @@ def _lost_folds(adapter: Adapter, experiment: Experiment) -> Iterator[str]:
     """A warning if a run with a plain split follows a cross-validated one."""
     if CHOICES in adapter.tensors and not (_has_folds(adapter, experiment) or experiment.evaluate.all_images):
         yield (
-            f"run {adapter.facts.run} has learned from its folds, so only other images can validate and test this run "
-            "(with logistic and use_all_labels, all are tested again)"
+            f"run {adapter.facts.run} has learned from all its folds, so a fair test of this run needs new images "
+            "(with logistic and use_all_labels, the earlier ones can be tested again)"
         )
 
 

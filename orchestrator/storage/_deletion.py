@@ -63,6 +63,7 @@ def site_files(private: Path, run: str, *, keep_result: bool) -> Iterator[Files]
     yield Files("this site's private state", private / run, _run_files.private_state(private, run))
     if not keep_result:
         yield Files.at("which image was in which part", _run_files.split_record(private, run))
+        yield Files.at("folds that the run did not use", _run_files.split_record(private, run).with_suffix(".draft"))
         yield Files.at("the list of near copies", examples_file(private, run))
         place = KeptResults(private).folder / run
         yield Files("this site's models and scores", place, _run_files.kept_models(private, run))

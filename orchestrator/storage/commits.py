@@ -122,9 +122,7 @@ class Commits:
     def is_last_the_best(self) -> bool:
         """Whether the run has finished with folds in place of validation images. They must not choose a version."""
         final, last = self.final(), self.last()
-        if not (final and last) or final.best or final.status != "finished":
-            return False
-        return any(split.cross_validated for found in last.descriptions for split in found.clients.values())
+        return bool(final and last and final.status == "finished" and last.has_folds)
 
     def final(self) -> Final | None:
         """How the run ended, or None if it has not ended."""

@@ -9,7 +9,7 @@ from torch.nn import functional
 from quorate.schemas.messages import ALL
 from quorate.workers import folds
 from quorate.workers.method import Client, Examples
-from quorate.workers.methods import _sketch, logistic
+from quorate.workers.methods import _sketch, _stand_ins, logistic
 from quorate.workers.methods.logistic import Logistic
 from quorate.workers.tensors import generator
 from tests.support import toys
@@ -118,3 +118,13 @@ def test_a_sketch_of_a_sixth_of_the_columns_keeps_the_mean_the_variance_and_the_
     assert sketch.shape == (385, 65) and torch.allclose(gram[-1, :-1], x.mean(dim=0), atol=1e-6)
     assert float(covariance.trace()) == pytest.approx(float(x.var(dim=0, correction=0).sum()), rel=1e-3)
     assert abs(torch.linalg.eigh(covariance).eigenvectors[:, -1].float() @ main) > 0.95
+
+
+def test_stand_ins_for_a_class_that_still_has_images_train_only_the_delivered_model():
+    """Their mean comes from the earlier images of that class, which the folds test again."""
+    solver = Logistic(Logistic.Params(**ONE))._solvers((DIM,), folds.MODELS)[0]
+    server = {_stand_ins.FEATURES: drawn(4, 1).x, _stand_ins.LABELS: torch.tensor([1.0, 1, 2, 2])}
+    heads = [torch.zeros(CLASSES, folds.MODELS, DIM + 1)]
+    moved = _stand_ins.advanced(server, torch.tensor([50.0, 2, 0]), solver, heads, torch.ones(CLASSES))
+    is_trained = moved[_stand_ins.OWN + "targets"].any(dim=2)
+    assert is_trained.tolist() == [[True] + [False] * 5] * 2 + [[True] * 6] * 2

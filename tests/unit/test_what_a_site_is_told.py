@@ -62,6 +62,7 @@ def test_a_site_learns_what_folds_show_and_how_to_refuse_them(tmp_path):
     logistic, page = {"method": {"name": "logistic"}}, PAGE.with_name("cross-validation.md").read_text()
     for told in (words("check", "site.yaml"), approval(**logistic, use_all_labels=True)):
         assert "the test images enter the sums too" in told and "cross_validation: false" in told
+    assert "this site has 30 training images" in told
     assert "test images enter" not in approval(**logistic)
     assert f"| 5,000 | {_exposure.LABELS_READ[5000]} % | {_exposure.LABELS_READ_FROM_FOLDS} % |" in page
     site_in(tmp_path, policy={"cross_validation": False})

@@ -62,7 +62,8 @@ class Owner:
         left = np.setdiff1d(np.arange(len(self.images)), list(removed))
         parts = (self.parts.train, self.parts.val, self.parts.test, self.parts.former_val, *self.parts.folds)
         train, val, test, former_val, *folds = (np.flatnonzero(np.isin(left, part)) for part in parts)
-        return Owner(self.name, self.images.take(left), Parts(train, val, test, tuple(folds), former_val))
+        remaining = Parts(train, val, test, folds=tuple(folds), former_val=former_val)
+        return Owner(self.name, self.images.take(left), remaining)
 
 
 @dataclass(frozen=True)

@@ -2,7 +2,7 @@
 
 from collections import Counter
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import KW_ONLY, dataclass, field, replace
 from itertools import zip_longest
 from typing import get_args
 
@@ -26,6 +26,7 @@ class Parts:
     train: Indices
     val: Indices
     test: Indices
+    _: KW_ONLY
     folds: tuple[Indices, ...] = ()
     former_val: Indices = field(default_factory=lambda: np.empty(0, dtype=np.int64))
 

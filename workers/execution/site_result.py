@@ -44,8 +44,9 @@ def keep_result(task: Task, resources: Resources, results: Sequence[ClientResult
 def split_of(owner: Owner) -> Split:
     """The numbers of an owner's images."""
     parts = owner.parts
-    in_folds = sum(map(len, parts.folds))
-    return Split(train=len(parts.train), val=len(parts.val), test=len(parts.test), cross_validated=in_folds)
+    sizes = list(map(len, parts.folds))
+    folds = {"cross_validated": sum(sizes), "empty_folds": sizes.count(0)}
+    return Split(train=len(parts.train), val=len(parts.val), test=len(parts.test), **folds)
 
 
 def _of_clients(task: Task, results: Sequence[ClientResult], files: PrivateFiles) -> Tensors:

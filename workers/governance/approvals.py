@@ -32,9 +32,8 @@ def as_agreed(experiment: Experiment, site: SiteData) -> Experiment:
     """The experiment without `use_all_labels`, if the site's policy or its owner's approval does not cover that."""
     if not experiment.use_all_labels:
         return experiment
-    is_allowed = site.policy.cross_validation if experiment.privacy else site.policy.allows_folds
     is_approved = not site.policy.approve or Approvals(site.private).is_approved(experiment_hash(experiment))
-    return experiment.with_all_labels(is_allowed and is_approved)
+    return experiment.with_all_labels(site.policy.allows_folds and is_approved)
 
 
 class Approvals:

@@ -9,6 +9,7 @@ from collections.abc import Sequence
 import torch
 from torch.nn import functional
 
+from quorate.workers.folds import DELIVERED_ONLY, NO_FOLD
 from quorate.workers.method import Examples
 from quorate.workers.methods import _admm, _class_means
 from quorate.workers.tensors import Tensors
@@ -75,7 +76,9 @@ def advanced(
     examples, names = _examples(server), solver.names(_admm.TARGETS)
     weights = weights * _average(counts) * len(torch.unique(examples.y)) / len(examples)
     kept = {name: server[OWN + name] for name in names if OWN + name in server}
-    changes, targets = solver.advance(heads, examples, torch.arange(len(examples)), weights, kept)
+    # The mean of a class comes from all its earlier images. If some are still there, the folds test on them.
+    folds = torch.where(counts[examples.y] > 0, DELIVERED_ONLY, NO_FOLD) if solver.models > 1 else None
+    changes, targets = solver.advance(heads, examples, torch.arange(len(examples)), weights, kept, folds=folds)
     products = {name: change.double() + server.get(OWN + name, 0.0) for name, change in changes.items()}
     return server | {OWN + name: tensor for name, tensor in (targets | products).items()}
 
