@@ -28,13 +28,14 @@ Figures = Iterator[tuple[str, float]]
 @click.command()
 @click.argument("sets", nargs=-1, required=True, type=click.Path(exists=True, resolve_path=True, path_type=Path))
 @click.option("--private", is_flag=True, help="Measure privacy per image, on the runs' own test images.")
-def main(sets: tuple[Path, ...], private: bool) -> None:
+@click.option("--versions", default=20, help="Of the runs without privacy.")
+def main(sets: tuple[Path, ...], private: bool, versions: int) -> None:
     """Each of SETS is a folder OWNER/CLASS/IMAGE, or with --private any that `quorate init` reads."""
     logs.set_up_library()
     rows = defaultdict[str, list[float]](list)
     for images in sets:
         found = defaultdict[str, list[float]](list)
-        for row, share in with_privacy(images) if private else on_outside_images(images, sets):
+        for row, share in with_privacy(images) if private else on_outside_images(images, sets, versions):
             found[row].append(share)
         for row, shares in sorted(found.items()):
             rows[row].append(100 * fmean(shares))
@@ -43,7 +44,7 @@ def main(sets: tuple[Path, ...], private: bool) -> None:
     click.echo(markdown.table(["", *(images.name for images in sets), "mean"], cells))
 
 
-def on_outside_images(images: Path, sets: Sequence[Path]) -> Figures:
+def on_outside_images(images: Path, sets: Sequence[Path], versions: int) -> Figures:
     """Each fifth of each shuffle is kept outside of the run's folder in turn. The first one also gets the verdict."""
     foreign = [file for other in sets if other != images for file in sorted(other.glob("*/*/*"))[::10]]
     for shuffle, fold in product(range(SHUFFLES), range(OUTER_FOLDS)):
@@ -55,6 +56,7 @@ def on_outside_images(images: Path, sets: Sequence[Path]) -> Figures:
             for file in outside:
                 Path("images", file.relative_to(images)).unlink()
             experiment = quorate.init("images", verbose=False)
+            experiment["rounds"]["versions"] = versions
             evaluate = {"every": 0} if fold == 0 else LAST_ONLY
             for arm, uses_all in ARMS.items():
                 result = quorate.run(

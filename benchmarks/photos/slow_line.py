@@ -13,22 +13,23 @@ from contextlib import ExitStack
 from pathlib import Path
 
 import click
-import yaml
 
-import quorate
 from quorate.infra.local.child_process import start, wait_for
+from quorate.orchestrator.discovery.joint_experiment import joint_experiment
 from tests.stack.network import HUB_NAME, Host, network
 
 QUORATE = (sys.executable, "-m", "quorate")
 LINE = ("root", "tbf", "rate", "10mbit", "burst", "32kb", "latency", "200ms")
 KEY_HOLDER, STARTS_WITHIN_S = "keys", 600
+MANY_CLASSES = 100
+"""For so many, `quorate init` writes the experiment without folds."""
 
 
 @click.command()
 @click.argument("images", type=click.Path(exists=True, file_okay=False, resolve_path=True, path_type=Path))
 @click.option("--all-labels/--no-all-labels", default=True, help="The value of use_all_labels.")
 def main(images: Path, all_labels: bool) -> None:
-    """Each folder in IMAGES is a site. The experiment is that of `quorate init`, with sites and masks."""
+    """Each folder in IMAGES is a site. The experiment is the one that a coordinator's `quorate init` writes."""
     signal.signal(signal.SIGTERM, signal.default_int_handler)  # so that the servers and namespaces are removed
     sites = sorted(path.name for path in images.iterdir() if path.is_dir())
     with ExitStack() as stack:
@@ -44,9 +45,8 @@ def main(images: Path, all_labels: bool) -> None:
             invitation = shutil.copy(root / ".quorate/up/sites" / f"{name}.invitation", root / name)
             data, ready = ([str(images / name)], '"event": "ready"') if name in sites else ([], "is connected")
             _keep_running(stack, host, root / name, ["join", str(invitation), *data], ready)
-        experiment = {key: value for key, value in quorate.init(images, verbose=False).items() if key != "data"}
-        changes = {"name": "joint", "sites": sites, "secure_aggregation": True, "use_all_labels": all_labels}
-        (root / "joint.yaml").write_text(yaml.safe_dump(experiment | changes), encoding="utf-8")
+        text, _ = joint_experiment("joint", sites, None, masks=True, classes=0 if all_labels else MANY_CLASSES)
+        (root / "joint.yaml").write_text(text, encoding="utf-8")
         for words in (("submit", "joint.yaml"), ("watch", "joint")):
             subprocess.run(hub.command(*QUORATE, *words), cwd=root, check=True)
         report = json.loads((root / "runs/joint/report.json").read_text(encoding="utf-8"))

@@ -15,6 +15,9 @@ from quorate.workers.models._recommended import SIGLIP, pinned
 MASKS_FROM = 3
 """Of a sum of two, each site could work out the other's update."""
 
+VERSIONS, VERSIONS_WITH_FOLDS = 20, 12
+"""A round with folds sends six times as much, and later rounds add little (docs/cross-validation.md)."""
+
 TEXT = """\
 # `quorate check` shows all other settings with their defaults.
 name: {name}
@@ -27,7 +30,7 @@ method: logistic  # others: quorate list method
 secure_aggregation: {masks}  # with masks the coordinator sees only sums over several sites
 # privacy: {{epsilon: 3, unit: image}}  # limits what the sums show of one image, at a cost in accuracy
 rounds:
-  versions: 20  # each round asks all sites
+  versions: {versions}  # each round asks all sites
 {evaluate}"""
 
 
@@ -43,6 +46,7 @@ def joint_experiment(
         sites=json.dumps(list(sites)),
         model=_model_text(backbone or SIGLIP),
         all_labels=new_experiment.labels_text(classes),
+        versions=VERSIONS_WITH_FOLDS if classes <= new_experiment.MOST_CLASSES_IN_FOLDS else VERSIONS,
         masks=json.dumps(masks),
         evaluate=new_experiment.PERSONAL,
     )

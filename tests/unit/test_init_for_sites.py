@@ -54,7 +54,8 @@ def test_all_labels_are_used_unless_the_sites_have_many_classes(keys, monkeypatc
     names = [f"c{i}" for i in range(classes)]
     monkeypatch.setattr(_init_for_sites, "announced", lambda *_: {"north": names[:15], "south": names[5:]})
     join(keys, "south", "north")
-    assert written()[0].use_all_labels == uses_all
+    joint, _ = written()
+    assert (joint.use_all_labels, joint.rounds.versions) == (uses_all, 12 if uses_all else 20)
 
 
 def test_masks_need_three_sites_and_a_key_holder_that_has_joined(keys):
