@@ -70,7 +70,7 @@ def drawn_folds(
 def _folds_before(
     listed: Sequence[_Image], units: Mapping[str, str], earlier: Sequence[SplitRecord], kept: Mapping[str, int]
 ) -> dict[str, set[int]]:
-    """The folds in which models have learned from the images of each unit. NONE: all models have.
+    """The folds that the images of each unit had, with NONE for an image that all earlier models have learned from.
 
     Only a unit that was in one fold, or in no training, can be tested: the models of that fold have never seen it.
     """
