@@ -244,7 +244,9 @@ def test_only_the_coordinator_opens_a_port(machines: dict[str, Machine]) -> None
 
 def test_the_operator_sees_the_sites(machines: dict[str, Machine]) -> None:
     listed = machines["coordinator"].said["quorate site list"]
-    assert all(re.search(rf"^{site} +online +\d+ s ago +\d+\.\d+\.\d+ +CPU +0 ", listed, re.MULTILINE) for site in SITES)
+    assert all(
+        re.search(rf"^{site} +online +\d+ s ago +\d+\.\d+\.\d+ +CPU +0 ", listed, re.MULTILINE) for site in SITES
+    )
     assert "is online" in machines["south"].type("quorate join --health")
 
 
