@@ -8,10 +8,15 @@ from typing import TypeVar
 
 import torch
 
+from quorate.workers.lasting_threads import run_all, use_torch_threads
+
 T = TypeVar("T")
 
 MAX_DECODERS = 16
 """Most threads that read and decode. Each may hold one decoded image."""
+
+MAX_CALLERS = 256
+"""Most threads in `run_to_end` at the same time; others wait. A thread is started only if none is idle."""
 
 
 def prefetch(items: Iterator[T], *, threaded: bool = True) -> Generator[T]:
@@ -40,14 +45,18 @@ def prefetch(items: Iterator[T], *, threaded: bool = True) -> Generator[T]:
 
 def run_to_end(work: Callable[[], T]) -> T:
     """The result of `work`, which runs to its end even if a deadline interrupts the calling thread."""
-    threads = torch.get_num_threads()
-    with ThreadPoolExecutor(1, initializer=torch.set_num_threads, initargs=(threads,)) as other:
-        return other.submit(contextvars.copy_context().run, work).result()
+    threads, context = torch.get_num_threads(), contextvars.copy_context()
+
+    def job() -> T:
+        use_torch_threads(threads)
+        return context.run(work)
+
+    return run_all([job], "encoder", MAX_CALLERS)[0]
 
 
 def decoders() -> ThreadPoolExecutor:
     """Threads that read and decode images, with one torch thread each, because more would slow one another down."""
-    return ThreadPoolExecutor(decoder_count(), initializer=torch.set_num_threads, initargs=(1,))
+    return ThreadPoolExecutor(decoder_count(), initializer=use_torch_threads, initargs=(1,))
 
 
 def decoder_count() -> int:

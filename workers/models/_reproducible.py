@@ -1,12 +1,13 @@
 """Runs rows through a tower so that the bits of each depend neither on the others nor on the number of threads."""
 
 from collections.abc import Callable, Iterator
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, nullcontext
+from functools import partial
 from threading import Lock
 
 import torch
 
+from quorate.workers.lasting_threads import run_all
 from quorate.workers.models._any_batch import AnyBatch
 from quorate.workers.standard_settings import exact_arithmetic
 
@@ -62,8 +63,7 @@ def encode(
 def _run_all(run: Callable[[torch.Tensor], torch.Tensor], batches: Rows, parallel: int) -> Rows:
     """The results of all batches; none if the device's memory is too small for so many in parallel. Raises for one."""
     try:
-        with ThreadPoolExecutor(parallel) as pool:
-            return list(pool.map(run, batches))
+        return run_all([partial(run, rows) for rows in batches], "tower", parallel)
     except torch.OutOfMemoryError:
         if parallel == 1:
             raise
@@ -85,10 +85,10 @@ def _padded(rows: torch.Tensor, size: int) -> torch.Tensor:
 
 @contextmanager
 def deterministic() -> Iterator[int]:
-    """Keep other batches out, with one torch thread in each new thread, and exact kernels. Yields the old count."""
+    """Keep other batches out, and compute with one torch thread and exact kernels. Yields the old count."""
     with _THREAD_SETTING, exact_arithmetic:
         threads = torch.get_num_threads()
-        torch.set_num_threads(1)  # new threads inherit it, so it must be 1 before a pool starts
+        torch.set_num_threads(1)
         try:
             yield threads
         finally:
