@@ -228,7 +228,9 @@ def test_with_masks_a_late_site_without_folds_is_refused(tmp_path, monkeypatch):
 
     monkeypatch.setattr(Federation, "send", late)
     federation = Federation(tmp_path, {"data": TWO_CLIENTS}, policy={"cross_validation": False})
-    report = federation.run(evaluate={"alone": False}, secure_aggregation=True, start_s=5, **AT_SITES).report
+    report = federation.run(
+        evaluate={"alone": False}, secure_aggregation=True, start_s=5, pause_s=60, **AT_SITES
+    ).report
     assert report.status == "finished" and any("north did not take part: it cannot" in w for w in report.warnings)
 
 
