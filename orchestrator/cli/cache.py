@@ -105,7 +105,7 @@ def _prune_thumbnails(folder: Path, oldest: float | None, most: float | None) ->
 def read_cache(folder: Path) -> Cache:
     """What is in a cache. Changes nothing."""
     paths = list((folder / "features").glob("*.sqlite"))
-    variants = {digest(canonical([path.stem, "bf16"])): "bf16" for path in paths}  # as `Features` names their files
+    variants = {digest(canonical([path.stem, "bf16"])): "bf16" for path in paths}  # as in `BackboneCache`
     stores = [_kept(path, variants.get(path.stem, "")) for path in paths]
     features = sorted((k for k in stores if k.images != 0 or k.texts != 0), key=lambda k: k.used, reverse=True)
     sets = [p for p in folder.glob("*/*") if p.is_dir() and not p.name.startswith(".")]

@@ -18,6 +18,7 @@ from quorate.orchestrator.cli.run import print_result
 from quorate.orchestrator.export import bundle
 from quorate.orchestrator.storage import lease
 from quorate.schemas.errors import ConfigError
+from quorate.workers.data.features import Features
 from quorate.workers.inference.adapter_file import Adapter, of_group, read_adapter
 from quorate.workers.methods.logistic import Logistic
 from quorate.workers.models._inner_blocks import InnerBlocks, WithStatistics, inner_blocks
@@ -145,6 +146,21 @@ def test_another_method_takes_the_embedding_from_the_same_cache(wide):
     plain = run(method="fedavg", evaluate={}, model=model(inner_blocks=False))
     assert read_adapter(other.adapter_file).facts.sha256 == read_adapter(plain.adapter_file).facts.sha256
     assert other.predict(files("flat")) == plain.predict(files("flat"))
+
+
+def test_whatever_needs_only_the_embedding_finds_it_in_the_cache_with_the_same_bits(narrow, tmp_path, monkeypatch):
+    paths, clip = sorted(Path("images").rglob("*.png")), OpenClip(OpenClip.Params(weights=Path("vit")))
+    alone = Features(clip, tmp_path / "alone").images(paths)
+    assert alone.encodes and len(list(tmp_path.glob("alone/features/*.sqlite"))) == 1
+    monkeypatch.setenv("QUORATE_CACHE", str(tmp_path))
+    briefly = {"rounds": {"versions": 1, "in_flight": 2, "quorum": 2, "floor": 2}, "evaluate": {}}
+    first = run(**briefly)
+    monkeypatch.setattr(OpenClip, "_encode_images", lambda *_: pytest.fail("an image is encoded again"))
+    features = Features(clip, tmp_path)
+    assert not features.missing(paths) and torch.equal(features.images(paths).features, alone.features)
+    quorate.load(first.folder, group="visitors").predict(paths)
+    later = run(model=model(inner_blocks=False), start_from=str(first.folder), **briefly)
+    assert later.details.encodes == 0 and later.zero_shot == narrow.zero_shot
 
 
 def test_masks_give_the_same_model(wide):

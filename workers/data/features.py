@@ -23,6 +23,7 @@ from quorate.schemas.base import canonical, digest
 from quorate.schemas.errors import DataError
 from quorate.workers.data.backbone_input import read_input
 from quorate.workers.data.encoding_progress import EncodingRate, Step, report
+from quorate.workers.data.feature_cache.backbone_cache import BackboneCache
 from quorate.workers.data.feature_cache.cache import IMAGE, FeatureCache, image_key
 from quorate.workers.data.feature_cache.claims import EncodingClaims
 from quorate.workers.data.feature_cache.sqlite_store import Read
@@ -114,14 +115,14 @@ class Features:
     def __init__(self, backbone: Backbone, cache: Path) -> None:
         self.backbone: Backbone = with_defaults(backbone, Backbone)
         self.backbone.use_cache(cache)
-        self.cache = FeatureCache(cache, backbone.fingerprint)
+        self.cache = BackboneCache(cache, self.backbone)
         self._rate, self._chunk_size, self._cached = EncodingRate(), 0, 0
 
     @cached_property
     def _image_cache(self) -> FeatureCache:
         """The same cache, unless this machine computes images in a lower precision."""
         if variant := self.backbone.image_variant:
-            return FeatureCache(self.cache.folder, digest(canonical([self.backbone.fingerprint, variant])))
+            return BackboneCache(self.cache.folder, self.backbone, variant)
         return self.cache
 
     def images(self, paths: Sequence[Path]) -> Encoded:
