@@ -4,6 +4,14 @@
 # a reservation that cannot be met stops `docker compose up`.
 services:
   worker:
+    image: ${QUORATE_IMAGE:-quorate:local}-cuda # the other services keep the small image
+    build:
+      context: .
+      dockerfile: infra/deploy/Dockerfile
+      args:
+        PYTHON_IMAGE: ${PYTHON_IMAGE:-python:3.11-slim-bookworm}
+        TORCH_BUILD: cuda
+        TORCH_REQUIREMENTS: ${TORCH_REQUIREMENTS:-}
     deploy:
       replicas: 1
       resources:

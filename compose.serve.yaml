@@ -11,7 +11,8 @@ services:
       dockerfile: infra/deploy/Dockerfile
       args:
         PYTHON_IMAGE: ${PYTHON_IMAGE:-python:3.11-slim-bookworm}
-        TORCH_REQUIREMENTS: ${TORCH_REQUIREMENTS:-requirements/torch.txt}
+        TORCH_BUILD: ${TORCH_BUILD:-auto}
+        TORCH_REQUIREMENTS: ${TORCH_REQUIREMENTS:-}
     # Other containers can reach this address, so the server needs a token even if the port is published on loopback.
     command: quorate serve /model --host 0.0.0.0 ${SERVE_OPTIONS:-}
     environment:

@@ -9,7 +9,8 @@ services:
       context: .
       dockerfile: infra/deploy/Dockerfile
       args:
-        TORCH_REQUIREMENTS: ${TORCH_REQUIREMENTS:-requirements/torch.txt}
+        TORCH_BUILD: ${TORCH_BUILD:-auto}
+        TORCH_REQUIREMENTS: ${TORCH_REQUIREMENTS:-}
     command: [quorate, join, site.invitation, /images]
     working_dir: /site # site.yaml, the credentials, the ledger and the models
     user: ${SITE_USER:?is not set. It is UID:GID of the owner of the folder SITE}

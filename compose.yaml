@@ -146,7 +146,8 @@ services:
       dockerfile: infra/deploy/Dockerfile
       args:
         PYTHON_IMAGE: ${PYTHON_IMAGE:-python:3.11-slim-bookworm}
-        TORCH_REQUIREMENTS: ${TORCH_REQUIREMENTS:-requirements/torch.txt}
+        TORCH_BUILD: ${TORCH_BUILD:-auto}
+        TORCH_REQUIREMENTS: ${TORCH_REQUIREMENTS:-}
     command: ["true"]
     network_mode: none
     volumes: ["blobs:/blobs"]

@@ -3,6 +3,7 @@
 # is where it still fits; `compile.sh --upgrade` takes the newest of everything.
 #   base.txt   what Quorate needs to run and the extras `dicom` and `privacy`, without torch
 #   torch.txt  torch, torchvision and what they bring: replaced as a whole for another build of torch
+#   torch-cpu.txt  the CPU builds of the same torch and torchvision; with hashes if their index can be reached
 #   dev.txt    the other extras but `local`, tests and linters
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -29,3 +30,15 @@ for part, found in split.items():
     (out / f"{part}.txt").write_text(f"{heads[part]} Made by requirements/compile.sh.\n" + "".join(found[k] for k in sorted(found)))
     print(part, len(found))
 PY
+
+cpu=requirements/torch-cpu.txt
+pinned() { grep -oE '^torch(vision)?==[^ ]+' "$1"; }
+pinned requirements/torch.txt | sed 's/$/+cpu/' >"$all/cpu.in"
+index=$(sed -n 's/^--index-url //p' $cpu)
+if ! uv pip compile "$all/cpu.in" --no-deps --index "$index" --default-index "$index" "${opt[@]}" -o "$all/cpu.txt"; then
+  if [ "$(pinned $cpu)" = "$(cat "$all/cpu.in")" ]; then echo "$cpu stays as it is" && exit; fi
+  echo "$cpu has no hashes: run this again where $index can be reached"
+  cp "$all/cpu.in" "$all/cpu.txt"
+fi
+head -n 2 $cpu | cat - "$all/cpu.txt" >"$all/cpu.new"
+cp "$all/cpu.new" $cpu

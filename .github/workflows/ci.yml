@@ -20,7 +20,7 @@ jobs:
         exclude:  # one version is enough for these
           - {python: "3.13", target: test-faults}
           - {python: "3.13", target: test-compose}
-    env: {CI: "true"}
+    env: {CI: "true", TORCH_BUILD: cuda}  # the build whose hashes are pinned
     steps:
       - uses: actions/checkout@v4
       - uses: actions/setup-python@v5
@@ -38,9 +38,21 @@ jobs:
     if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
     runs-on: ubuntu-latest
     timeout-minutes: 60
-    env: {CI: "true"}
+    env: {CI: "true", TORCH_BUILD: cuda}
     steps:
       - uses: actions/checkout@v4
       - uses: actions/setup-python@v5
         with: {python-version: "3.11"}
       - run: make test-exhaustive
+
+  cpu-build:  # what a user without a GPU gets; the only job that asks PyTorch's own index
+    if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
+    runs-on: ubuntu-latest
+    timeout-minutes: 40
+    env: {CI: "true", TORCH_BUILD: cpu}
+    steps:
+      - uses: actions/checkout@v4
+      - uses: actions/setup-python@v5
+        with: {python-version: "3.11"}
+      - run: sudo apt-get update && sudo apt-get install -y --no-install-recommends prometheus faketime haproxy
+      - run: make demo test

@@ -9,12 +9,16 @@ RUN python -m venv --without-pip /opt/venv
 COPY requirements/base.txt requirements/
 RUN --mount=type=cache,target=/root/.cache/pip \
     pip --python /opt/venv install --no-compile --no-deps --require-hashes -r requirements/base.txt
-# torch is separate, so that this argument can select another build of it (CPU, another CUDA): it names a requirements
-# file in this folder, which may have its own --index-url. Hashes are checked if it has any.
-ARG TORCH_REQUIREMENTS=requirements/torch.txt
-COPY ${TORCH_REQUIREMENTS} requirements/torch.txt
+# TORCH_BUILD is auto, cpu or cuda (docs/containers.md). A build sees no GPU, so auto takes the CPU build if it can.
+# TORCH_REQUIREMENTS overrides it: a requirements file in this folder, which may have its own --index-url. Hashes are
+# checked if it has any.
+ARG TORCH_BUILD=auto
+ARG TORCH_REQUIREMENTS=
+COPY requirements/install_torch.py requirements/torch.txt requirements/torch-cpu.txt requirements/
+COPY ${TORCH_REQUIREMENTS:-requirements/torch.txt} requirements/chosen.txt
 RUN --mount=type=cache,target=/root/.cache/pip \
-    pip --python /opt/venv install --no-compile --no-deps -r requirements/torch.txt
+    if [ -n "$TORCH_REQUIREMENTS" ]; then pip --python /opt/venv install --no-compile --no-deps -r requirements/chosen.txt; \
+    else PIP_COMPILE=false /opt/venv/bin/python requirements/install_torch.py "$TORCH_BUILD" pip --python /opt/venv; fi
 # Further libraries, e.g. requirements/dev.txt for the extras. The default adds nothing.
 ARG EXTRA_REQUIREMENTS=requirements/base.txt
 COPY ${EXTRA_REQUIREMENTS} requirements/extra.txt

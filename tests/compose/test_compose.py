@@ -54,7 +54,7 @@ def environment() -> dict[str, str]:
     ports = dict.fromkeys(("FLOWER_PORT", "S3_CONSOLE_PORT", "REDIS_PORT", "S3_PORT"), "0")
     names = os.environ.get("COMPOSE_FILE", "compose.yaml").split(":")
     files = ":".join(name if (CLONE / name).exists() else str(ROOT / name) for name in names)
-    own = {"COMPOSE_PROJECT_NAME": PROJECT, "QUORATE_IMAGE": IMAGE, "COMPOSE_FILE": files}
+    own = {"COMPOSE_PROJECT_NAME": PROJECT, "QUORATE_IMAGE": IMAGE, "COMPOSE_FILE": files, "TORCH_BUILD": "cuda"}
     return {name: value for name, value in os.environ.items() if name not in SECRETS} | own | ports
 
 

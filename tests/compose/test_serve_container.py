@@ -32,7 +32,7 @@ def test_compose_serves_a_model_behind_its_token_and_stops_cleanly(tmp_path: Pat
         "SERVE_LISTEN": "127.0.0.1:0",
         "SERVE_OPTIONS": "--max-mb 1",
     }
-    env = os.environ | own | {"QUORATE_IMAGE": "quorate:test"}
+    env = os.environ | own | {"QUORATE_IMAGE": "quorate:test", "TORCH_BUILD": "cuda"}
 
     def compose(*words: str) -> str:
         command = ["docker", "compose", "-p", f"quorate-serve-test-{os.getpid()}", "-f", "compose.serve.yaml", *words]

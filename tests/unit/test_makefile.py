@@ -1,4 +1,4 @@
-"""What the targets of the Makefile would install."""
+"""What the targets of the Makefile would install. test_install_torch.py runs them."""
 
 import subprocess
 from pathlib import Path
@@ -9,26 +9,34 @@ ROOT = Path(__file__).parents[2]
 
 
 def commands(venv: Path, *words: str) -> str:
-    dry_run = ["make", "--dry-run", f"VENV={venv}", "TORCH_INDEX=", *words]
+    dry_run = ["make", "--dry-run", f"VENV={venv}", "TORCH_INDEX=", "TORCH_BUILD=", *words]
     return subprocess.check_output(dry_run, cwd=ROOT, text=True)
 
 
 @pytest.mark.parametrize("target", ["demo", "servers", "check", "test", "test-slow", "test-stack", "test-faults"])
 def test_only_developers_get_their_tools(target: str, tmp_path: Path) -> None:
     said = commands(tmp_path, target)
-    assert "-r requirements/torch.txt" in said
+    assert 'install_torch.py "auto"' in said
     assert ("-r requirements/dev.txt" in said) == (target not in ("demo", "servers"))
 
 
-def test_another_index_gives_torch_without_the_gpu_libraries(tmp_path: Path) -> None:
-    said = commands(tmp_path, "demo", "TORCH_INDEX=file:cpu")
-    assert '--index-url "file:cpu" torch==' in said and "requirements/torch.txt" not in said
+@pytest.mark.parametrize(
+    ("words", "choice"),
+    [
+        ("install-cpu", "cpu"),
+        ("install-cuda TORCH_INDEX=file:cpu", "cuda"),
+        ("demo TORCH_BUILD=cuda", "cuda"),
+        ("demo TORCH_INDEX=file:cpu", "file:cpu"),
+    ],
+)
+def test_a_new_choice_of_torch_changes_a_finished_install(tmp_path: Path, words: str, choice: str) -> None:
+    (tmp_path / ".installed").touch()
+    assert f'install_torch.py "{choice}"' in commands(tmp_path, *words.split())
+    (tmp_path / ".torch-build").write_text(f"{choice}\n")
+    assert "install_torch.py" not in commands(tmp_path, *words.split()) + commands(tmp_path, "demo")
 
 
-def test_the_install_for_a_cpu_needs_no_argument_and_is_remembered(tmp_path: Path) -> None:
-    said = commands(tmp_path, "install-cpu")
-    assert '/whl/cpu" torch==' in said and "requirements/torch.txt" not in said
-    assert f">{tmp_path}/.torch-index" in said
-    (tmp_path / ".torch-index").write_text("file:cpu\n")
-    later = subprocess.check_output(["make", "--dry-run", f"VENV={tmp_path}", "demo"], cwd=ROOT, text=True)
-    assert '--index-url "file:cpu" torch==' in later and "requirements/torch.txt" not in later
+@pytest.mark.parametrize("file", [".torch-build", ".torch-index"], ids=["now", "0.10"])
+def test_the_choice_of_torch_is_remembered(tmp_path: Path, file: str) -> None:
+    (tmp_path / file).write_text("file:cpu\n")
+    assert 'install_torch.py "file:cpu"' in commands(tmp_path, "demo")
