@@ -4,7 +4,9 @@ Only this module asks which devices the machine has. `python -m quorate.workers.
 processes that must not load torch.
 """
 
+import ctypes
 import json
+import os
 import re
 import warnings
 from collections.abc import Callable
@@ -44,7 +46,7 @@ def tested() -> tuple[torch.device, DeviceProblem | None]:
         problem = test(device)
     else:
         count, why = cuda_gpus()
-        problem = DeviceProblem(why, broken=False) if count and why else None
+        problem = DeviceProblem(why, broken=False) if why and (count or _needs_cuda_build()) else None
     return (CPU, problem) if problem else (device, None)
 
 
@@ -130,9 +132,20 @@ def cuda_gpus() -> tuple[int, str]:
     return count, ""
 
 
+def _needs_cuda_build() -> bool:
+    """Whether NVIDIA's driver is here for this process, but torch is a build that cannot count its GPUs."""
+    if torch.version.cuda or os.environ.get("CUDA_VISIBLE_DEVICES") in ("", "-1"):
+        return False
+    try:
+        ctypes.CDLL("libcuda.so.1")
+    except OSError:
+        return False
+    return True
+
+
 def _without_cuda(message: str) -> str:
     if "compiled" in message:
-        return "this torch was built without CUDA"
+        return "this torch was built without CUDA; run `make install-cuda`, or build the image with TORCH_BUILD=cuda"
     if "driver" in message and "too old" in message:
         oldest = DRIVERS.get(str(torch.version.cuda).partition(".")[0])
         return "the driver is too old" + (f" ({oldest} or newer is needed)" if oldest else "")

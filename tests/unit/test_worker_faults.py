@@ -180,6 +180,31 @@ def test_the_reason_of_a_gpu_that_is_not_used_is_in_plain_words(monkeypatch: pyt
     assert device.cuda_gpus() == (1, "the driver is too old (580 or newer is needed)")
 
 
+@pytest.mark.parametrize(
+    ("has_driver", "named", "is_told"), [(True, "0", True), (True, "", False), (False, "0", False)]
+)
+def test_the_cpu_build_beside_a_card_names_the_cure(
+    monkeypatch: pytest.MonkeyPatch, has_driver: bool, named: str, is_told: bool
+) -> None:
+    def init() -> None:
+        raise AssertionError("Torch not compiled with CUDA enabled")
+
+    def load(name: str) -> None:
+        if not has_driver:
+            raise OSError(name)
+
+    monkeypatch.setenv("CUDA_VISIBLE_DEVICES", named)
+    monkeypatch.setattr("ctypes.CDLL", load)
+    monkeypatch.setattr(device, "best", lambda: device.CPU)
+    monkeypatch.setattr(torch.cuda, "device_count", lambda: 0)
+    monkeypatch.setattr(torch.cuda, "is_available", lambda: False)
+    monkeypatch.setattr(torch.cuda, "init", init)
+    monkeypatch.setattr(torch.version, "cuda", None)
+    _, problem = device.tested.__wrapped__()
+    assert (problem is not None) == is_told
+    assert problem is None or ("`make install-cuda`" in problem.why and not problem.broken)
+
+
 def test_a_device_is_tested_by_a_product(monkeypatch: pytest.MonkeyPatch) -> None:
     meta = device.test(torch.device("meta"))  # of which nothing can be fetched: as good as broken
     assert meta is not None and meta.broken
