@@ -162,6 +162,7 @@ def test_it_holds_what_is_listed_and_no_path_of_this_machine(folder: Path, mini:
     held = {str(p.relative_to(made)) for p in made.rglob("*") if p.is_file()}
     backbone = {"backbone/open_clip_config.json", "backbone/open_clip_model.safetensors", "backbone/fingerprints"}
     parts = ("__init__", "bit_depth", "dicom", "dicom_compression", "dicom_display", "image_transform", "other_formats")
+    parts += ("jpeg_reduction",)
     assert held == {
         "README.md",
         "adapter.pt2",

@@ -20,7 +20,7 @@ from PIL import Image
 from quorate.schemas.errors import DataError, StoreError
 from quorate.workers.data.feature_cache.sqlite_store import SqliteStore
 from quorate.workers.data.image_contents import THREADS, short_hash
-from quorate.workers.pixels import decoding, image_files
+from quorate.workers.pixels import decoding, image_files, jpeg_reduction
 
 FILE = "thumbnails.sqlite"
 """In the folder of the cache."""
@@ -113,7 +113,7 @@ def _read(content: str, path: Path) -> bytes | None:
 
 def _small_jpeg(data: bytes) -> Image.Image | None:
     """An ordinary JPEG file, of which only as much is decoded as a thumbnail needs. None for any other file."""
-    if not data.startswith(b"\xff\xd8"):
+    if jpeg_reduction.factor(data, 1) == 1:
         return None
     with suppress(ValueError, OSError), decoding.open_image(io.BytesIO(data)) as image:
         if decoding.is_plain(image) and (drafted := image.draft(None, (2 * SIDE, 2 * SIDE))):

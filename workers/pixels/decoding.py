@@ -29,7 +29,7 @@ from typing import BinaryIO, cast
 import numpy as np
 from PIL import Image, ImageFile, UnidentifiedImageError
 
-from quorate.workers.pixels import bit_depth, dicom, folder_walk, other_formats
+from quorate.workers.pixels import bit_depth, dicom, folder_walk, jpeg_reduction, other_formats
 from quorate.workers.pixels.bit_depth import BITS, LARGEST_SAMPLE, OTHER_BYTE_ORDER, PHOTOMETRIC, PLANES  # noqa: F401
 from quorate.workers.pixels.dicom import _Tags
 from quorate.workers.pixels.folder_walk import SIDE_FILES, SYSTEM_FILES  # noqa: F401
@@ -67,6 +67,9 @@ MAX_READS = 2**18
 MAX_ASPECT_RATIO = 200
 """CLIP scales the short side up, so the long side of a very narrow image would become huge."""
 
+MIN_SIDE = 0
+"""The default of `decode`. In an export it is that of the run, so that every program gets the pixels of training."""
+
 ORIENTATION = 0x0112
 TILE = 0x0142, 0x0143
 """_Tags of EXIF and TIFF."""
@@ -96,9 +99,14 @@ for _name in LOGGERS:
     logging.getLogger(_name).addFilter(lambda _: not _is_reading.get())
 
 
-def decode(data: bytes) -> Image.Image:
-    """The RGB image in the bytes of a file. Raises ValueError with the reason if there is none."""
+def decode(data: bytes, min_side: int = MIN_SIDE) -> Image.Image:
+    """The RGB image in the bytes of a file. Raises ValueError with the reason if there is none.
+
+    min_side: a JPEG is decoded at a half, a quarter or an eighth of its size if both sides keep so many pixels. With 0
+    it keeps its size.
+    """
     with open_image(io.BytesIO(data)) as image, _value_errors():
+        jpeg_reduction.reduce(image, data, min_side)
         if is_plain(image):
             image.load()
             return image if image.mode == "RGB" else image.convert("RGB")  # which copies each pixel
@@ -160,13 +168,7 @@ def verify(data: bytes) -> None:
 
     Raises ValueError with the reason if this is not a whole image.
     """
-    with open_image(io.BytesIO(data)) as image:
-        if image.format in ("JPEG", "MPO"):
-            with _value_errors():
-                image.draft(None, (1, 1))
-                image.load()
-            return
-    decode(data)
+    decode(data, min_side=1)
 
 
 @contextmanager

@@ -42,7 +42,7 @@ Decoder = Callable[[Path, bytes, ImageTransform], Bytes]
 
 def with_pillow(path: Path, data: bytes, transform: ImageTransform) -> Bytes:
     """Decode and resize an image."""
-    return transform.resized(decode(path, data))
+    return transform.resized(decode(path, data, transform.min_side))
 
 
 def read_resized(path: Path, transform: ImageTransform, decoder: Decoder = with_pillow) -> Resized:

@@ -71,10 +71,13 @@ def verify(path: Path) -> None:
         decoding.verify(data)
 
 
-def decode(path: Path, data: bytes) -> Image.Image:
-    """The RGB image in the bytes of a file, 8 bits per channel, as viewers show it. Raises DataError."""
+def decode(path: Path, data: bytes, min_side: int = 0) -> Image.Image:
+    """The RGB image in the bytes of a file, 8 bits per channel, as viewers show it. Raises DataError.
+
+    min_side: as for `decoding.decode`.
+    """
     with _naming(path):
-        return decoding.decode(data)
+        return decoding.decode(data, min_side)
 
 
 @contextmanager

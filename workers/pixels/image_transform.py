@@ -13,6 +13,9 @@ from PIL import Image
 
 FILTERS = {"bicubic": Image.Resampling.BICUBIC, "bilinear": Image.Resampling.BILINEAR}
 
+MARGIN = 2
+"""With reduced decoding, both sides keep at least this many times the model's size. docs/images.md has the figures."""
+
 Bytes = npt.NDArray[np.uint8]
 Box = tuple[int, int, int, int]
 """Left, top, right and bottom."""
@@ -30,7 +33,8 @@ class ImageTransform:
     """size: pixels a side of the square that a model takes. squash: whether the whole image is scaled to that square.
 
     pad: whether the long side is scaled to `size`, and the short one gets black borders. Without both, the short side
-    is scaled to `size`, and the long one is cropped to its middle. mean, std: of each channel.
+    is scaled to `size`, and the long one is cropped to its middle. mean, std: of each channel. min_side: what
+    Quorate passes to `decode` for this model. In an export, `decode` has it as its default.
     """
 
     size: int
@@ -39,15 +43,17 @@ class ImageTransform:
     mean: tuple[float, ...]
     std: tuple[float, ...]
     pad: bool = False
+    min_side: int = 0
 
     @classmethod
-    def of(cls, preprocess: Mapping[str, Any]) -> Self | None:
+    def of(cls, preprocess: Mapping[str, Any], *, reduced_decoding: bool = False) -> Self | None:
         """The transform for these arguments of open_clip's PreprocessCfg; None if this module cannot do the same."""
         size, mode, filter_ = (preprocess.get(name) for name in ("size", "resize_mode", "interpolation"))
         pad = mode == "longest" and not preprocess.get("fill_color")
         if not isinstance(size, int) or not (pad or mode in ("shortest", "squash")) or filter_ not in FILTERS:
             return None
-        return cls(size, mode == "squash", filter_, tuple(preprocess["mean"]), tuple(preprocess["std"]), pad)
+        mean, std = tuple(preprocess["mean"]), tuple(preprocess["std"])
+        return cls(size, mode == "squash", filter_, mean, std, pad, MARGIN * size if reduced_decoding else 0)
 
     def resized(self, image: Image.Image, resize: Resize = resize_with_pillow) -> Bytes:
         """The pixels of an RGB image in the size of the model, uint8 (3, size, size)."""
