@@ -4,6 +4,7 @@ import torch
 from torch import nn
 
 from quorate.orchestrator.api.image_inputs import WRITABLE, InMemory, encoded
+from quorate.workers.data.backbone_input import min_side
 from quorate.workers.inference.classifier import Classifier
 from quorate.workers.pixels.decoding import decode
 from quorate.workers.standard_settings import standard_settings
@@ -26,7 +27,8 @@ class Model(nn.Module):
     @standard_settings()
     def preprocess(self, image: InMemory) -> torch.Tensor:
         """An image in memory -> float32 (3, H, W), as in the run."""
-        return self._classifier.features.backbone.preprocess(decode(encoded(image)))
+        backbone = self._classifier.features.backbone
+        return backbone.preprocess(decode(encoded(image), min_side(backbone)))
 
     @standard_settings()
     def forward(self, images: torch.Tensor) -> torch.Tensor:

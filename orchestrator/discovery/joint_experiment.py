@@ -56,5 +56,5 @@ def joint_experiment(
 def _model_text(backbone: str) -> str:
     if "/" not in backbone:
         return f"  backbone: {backbone}"
-    chosen = f"{{name: {json.dumps(pinned(backbone))}, params: {{precision: auto}}}}"
+    chosen = f"{{name: {json.dumps(pinned(backbone))}, params: {new_experiment.PARAMS}}}"
     return f"  backbone: {chosen}{new_experiment._INNER_BLOCKS}"

@@ -41,7 +41,9 @@ __all__ = ["SIMULATED_OWNERS", "Proposal", "propose", "propose_site", "run_name"
 __all__ += ["COLOURS", "DARK", "FLAT", "ICON_SIDE", "MOSTLY", "MOST_NAMES", "SAMPLE", "THUMBNAIL"]  # offered by 0.4
 
 PHOTOS = PUBLISHED
-AUTO_PRECISION = f"{{name: {PHOTOS}, params: {{precision: auto}}}}"
+PARAMS = "{precision: auto, reduced_decoding: true}"
+"""Those of a published backbone, in new experiments and for `review`."""
+AUTO_PRECISION = f"{{name: {PHOTOS}, params: {PARAMS}}}"
 DOWNLOAD = "the first run downloads it (816 MB)"
 TEXT = """\
 # Paths are relative to this file. `quorate check` shows all other settings with their defaults.

@@ -136,7 +136,7 @@ def refusal(message: str) -> str:
     """Why a worker cannot take part. A worker of an older version only names the setting that it does not know."""
     if message.startswith(UNKNOWN_PRECISION):
         return "its worker is too old for `precision: auto`: upgrade it, or set model.backbone.params.precision: fp32"
-    if not message.startswith("the setting is not understood: unknown key"):
+    if not message.startswith(("the setting is not understood: unknown key", "open_clip: unknown key")):
         return message
     run = f"Quorate {__version__}"
     return f"its worker is of an older version than this run ({run}): install the same version on both machines"

@@ -27,6 +27,9 @@ from quorate.workers.pipeline import Transform
 GPU_TASKS = 4
 """How many tasks the clients of a round are divided into if they train on GPUs: several GPUs can then share them."""
 
+WRITTEN_BY_INIT = {"precision": ("auto", "int8"), "reduced_decoding": (True,)}
+"""Parameters of a published backbone. They are dropped if a change names another backbone, which may lack them."""
+
 
 def read_experiment(path: Path, overrides: Iterable[str] = ()) -> Experiment:
     """The experiment in a file, with `path=YAML` overrides and the plugins' parameters parsed.
@@ -185,10 +188,10 @@ def _override(document: Document, override: str) -> None:
     if path.count(".") >= DEEPEST:
         raise ConfigError(f"--set {shorten(path)}: more than {DEEPEST} levels deep")
     document.set(path, text)
-    if path == "model.backbone.name" and not _is_within("model.backbone.params.precision", document.changed()):
-        params = document.values["model"]["backbone"].get("params")
-        if isinstance(params, dict) and params.get("precision") == "auto":  # `init` wrote it for another backbone
-            del params["precision"]
+    if path == "model.backbone.name" and isinstance(params := document.values["model"]["backbone"].get("params"), dict):
+        for name, values in WRITTEN_BY_INIT.items():
+            if params.get(name) in values and not _is_within(f"model.backbone.params.{name}", document.changed()):
+                del params[name]
 
 
 def _is_within(where: str, paths: Iterable[str]) -> bool:

@@ -28,6 +28,7 @@ from quorate.schemas.base import Choice
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Fit
 from quorate.schemas.messages import VISITORS
+from quorate.workers.data.backbone_input import min_side
 from quorate.workers.inference import adapter_file, onnx_model
 from quorate.workers.inference.adapter_file import Adapter
 from quorate.workers.inference.classifier import Classifier, attached
@@ -238,7 +239,7 @@ def _write(folder: Path, adapter: Adapter, model: Classifier, arguments: str, li
     (folder / "config.json").write_text(json.dumps(config, indent=2, ensure_ascii=False) + "\n", encoding="utf-8")
     (folder / "load.py").write_text(_program(model, arguments), encoding="utf-8")
     shutil.copyfile(_block_statistics.__file__, folder / "encoder.py")
-    decoding_copy.write(folder)
+    decoding_copy.write(folder, min_side(model.features.backbone))
 
 
 def _program(model: Classifier, arguments: str) -> str:

@@ -57,6 +57,11 @@ FITS = {
     "squash": "The model sees the whole image, squashed to a square (`resize_mode: squash` in `config.json`).",
 }
 
+REDUCED = (
+    "Large JPEG files were decoded at a reduced size in training, and `decoding/` does the same. Images that are "
+    "decoded in full get slightly different probabilities."
+)
+
 DECODING_NEEDS = "needs Pillow and numpy, for DICOM also pydicom and imagecodecs, and for HEIC pillow-heif"
 
 PROGRAM = {
@@ -190,6 +195,7 @@ def _use(card: CardData) -> list[str]:
         commands(usage),
         table(("file", "content"), rows),
         *([FITS[card.fit]] if card.fit else []),
+        *([REDUCED] if card.facts.backbone.params.get("reduced_decoding") else []),
         "The export was made with these versions. Another version of torch may not load `adapter.pt2`.",
         TRUST_THE_PROGRAM,
         f"Backbone: {text(_backbone(card))}, fingerprint `{card.facts.backbone_fingerprint}`. "

@@ -14,6 +14,8 @@ from quorate.workers.plugins import load
 FOLDER, RECORD = "backbone", "backbone/fingerprints"
 """The record has no ending, because every JSON or text file in the folder may belong to the tokenizer."""
 LARGEST = 1024
+KEPT_PARAMS = ("precision", "fit", "reduced_decoding")
+"""The parameters of a backbone that say how it is used, and not where its weights are."""
 
 
 class Fingerprints(Frozen):
@@ -46,5 +48,5 @@ def on_copy(adapter: Adapter, folder: Path) -> Adapter | None:
 
 
 def _choice(facts: AdapterFacts, export: Path) -> Choice:
-    kept = {name: value for name, value in facts.backbone.params.items() if name in ("precision", "fit")}
+    kept = {name: value for name, value in facts.backbone.params.items() if name in KEPT_PARAMS}
     return Choice(name="open_clip", params=kept | {"weights": str((export / FOLDER).absolute())})

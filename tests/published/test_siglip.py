@@ -129,6 +129,7 @@ def test_load_py_and_onnx_predict_the_same(
     assert json.loads((exported / "config.json").read_text())["backbone"]["params"] == {
         "repo": f"{PUBLISHED}@{REVISION}",
         "precision": "auto",
+        "reduced_decoding": True,
     }
     assert torch.equal(open_clip.get_tokenizer("local-dir:exported/backbone")(TEXTS), siglip._tokenizer(TEXTS))
     monkeypatch.setattr(sys, "argv", ["load.py", NEW[0]])

@@ -5,6 +5,7 @@ from math import inf
 import pytest
 
 from quorate.orchestrator.api import launcher
+from quorate.orchestrator.engine.registration import refusal
 from quorate.orchestrator.engine.startup_tasks import DOOMED_S
 from tests.support.hospitals import (
     PENDING,
@@ -76,6 +77,10 @@ def test_a_worker_that_does_not_know_precision_auto_is_told_apart_with_its_cure(
     failure = {"code": "client", "message": "open_clip: precision: Input should be 'fp32', 'bf16' or 'fp16'"}
     sites = Federation(tmp_path, images, [Trouble("south", "describe", 0, inf, failure)])
     assert "upgrade it, or set model.backbone.params.precision: fp32" in sites.run(federated()).report.reason
+
+
+def test_a_worker_that_does_not_know_a_parameter_of_the_backbone_is_called_older():
+    assert "of an older version" in refusal("open_clip: unknown key 'reduced_decoding'; known: model, pretrained")
 
 
 def test_a_resumed_run_asks_a_site_that_has_refused_versions_ago(images, tmp_path):

@@ -10,6 +10,11 @@ from quorate.workers.pixels.decoding_processes import Reader, read_resized
 from quorate.workers.pixels.image_files import decode, read
 
 
+def min_side(backbone: Backbone) -> int:
+    """The argument with which files are decoded for a backbone."""
+    return backbone.transform.min_side if backbone.transform else 0
+
+
 def read_input(path: Path, backbone: Backbone, reader: Reader = read_resized) -> tuple[str, torch.Tensor]:
     """The sha256 of an image file, and what `preprocess` makes of the image, float32 (3, H, W). Raises DataError.
 

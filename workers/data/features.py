@@ -21,7 +21,7 @@ import torch
 
 from quorate.schemas.base import canonical, digest
 from quorate.schemas.errors import DataError
-from quorate.workers.data.backbone_input import read_input
+from quorate.workers.data.backbone_input import min_side, read_input
 from quorate.workers.data.encoding_progress import EncodingRate, Step, report
 from quorate.workers.data.feature_cache.backbone_cache import BackboneCache
 from quorate.workers.data.feature_cache.cache import IMAGE, FeatureCache, image_key
@@ -141,7 +141,7 @@ class Features:
         files: dict[str, Path] = {}
         with self._image_cache.reading() as cached:
             for start in range(0, len(paths), MAX_CHUNK):
-                by_key = {_key(path): path for path in paths[start : start + MAX_CHUNK]}
+                by_key = {self._key(path): path for path in paths[start : start + MAX_CHUNK]}
                 known = cached(by_key, 2 * self.backbone.dim)
                 files |= {k: path for k, path in by_key.items() if k not in known}
         return list(files.values())
@@ -207,7 +207,7 @@ class Features:
             for start in range(0, len(paths), MAX_CHUNK):
                 some = paths[start : start + MAX_CHUNK]
                 each = pool.map if len(some) > FEW_FILES else map  # which starts no threads
-                files = list(zip(each(_key, some), some, strict=True))
+                files = list(zip(each(self._key, some), some, strict=True))
                 known = cached({k for k, _ in files} - seen, 2 * self.backbone.dim)
                 missing = {k: path for k, path in files if k not in known and k not in seen}
                 known |= self._image_cache.adopt_legacy(missing, 2 * self.backbone.dim, cached, pool)
@@ -231,10 +231,13 @@ class Features:
         pixels = list(decode(fresh, fresh.values()))
         return _Chunk(list(missing), done, fresh, torch.stack(pixels or [torch.zeros(0)]), claimed)
 
+    def _key(self, path: Path) -> str:
+        return image_key(read(path), min_side(self.backbone))
+
     def _pixels(self, reader: Reader, key: str, path: Path) -> torch.Tensor:
         # The file is read again, because the files of a whole chunk may not fit into memory.
         content, pixels = read_input(path, self.backbone, reader)
-        if content != key.removeprefix(IMAGE):
+        if not key.startswith(IMAGE + content):
             raise DataError(f"cannot use {path}: it was changed while it was read")
         return pixels
 
@@ -262,7 +265,3 @@ def _mean_direction(rows: torch.Tensor) -> bytes:
 def _reader(files: int, processes: DecodingProcesses) -> Reader:
     """The fastest way to decode so many files on this machine."""
     return read_resized if files < MANY_FILES or decoder_count() <= FEW_CORES else processes.read_resized
-
-
-def _key(path: Path) -> str:
-    return image_key(read(path))

@@ -274,7 +274,8 @@ def concatenate(parts: Sequence[Examples]) -> Examples:
 
 def _kind(setting: Setting) -> str:
     """The same for all settings whose examples have the same features."""
-    return f"{setting.fingerprint} with statistics" if setting.statistics else setting.fingerprint
+    backbone = canonical(setting.experiment.model.backbone).decode()  # some parameters are not in the fingerprint
+    return f"{setting.fingerprint} {backbone} {bool(setting.statistics)}"
 
 
 def _modified(folder: Path) -> int:

@@ -7,6 +7,7 @@ from collections.abc import Sequence
 
 import torch
 
+from quorate.workers.data.backbone_input import min_side
 from quorate.workers.inference._answer import Answer
 from quorate.workers.inference.classifier import Classifier, Unreadable
 from quorate.workers.pixels.decoding import decode
@@ -14,11 +15,11 @@ from quorate.workers.pixels.decoding import decode
 
 def pixels_of(model: Classifier, data: bytes) -> torch.Tensor | Unreadable:
     """The backbone's input for the bytes of an image file, float32 (3, H, W), or why there is none."""
+    backbone = model.features.backbone
     try:
-        image = decode(data)
+        image = decode(data, min_side(backbone))
     except ValueError as e:
         return Unreadable(str(e))
-    backbone = model.features.backbone
     if transform := backbone.transform:
         return torch.from_numpy(transform.scaled(transform.resized(image)))
     return backbone.preprocess(image)

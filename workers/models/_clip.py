@@ -116,7 +116,12 @@ class Clip(Backbone):
     def transform(self) -> ImageTransform | None:
         """The steps of `preprocess`, unless a subclass has its own."""
         own = type(self).preprocess is not Clip.preprocess
-        return None if own else ImageTransform.of(self.checkpoint.preprocess)
+        return None if own else ImageTransform.of(self.checkpoint.preprocess, reduced_decoding=self._reduced_decoding)
+
+    @property
+    def _reduced_decoding(self) -> bool:
+        """Whether large JPEG files are decoded smaller. Features hardly change, so the fingerprint does not."""
+        return False
 
     def encode_images(self, batch: torch.Tensor) -> torch.Tensor:
         """Features of preprocessed images: float32 (B, 3, H, W) -> float32 (B, D) on CPU, raw, not normalised."""

@@ -4,6 +4,7 @@ This module finds the weights and checks their activation; `_clip` uses them.
 """
 
 import logging
+import operator
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import replace
@@ -14,7 +15,7 @@ from textwrap import shorten
 from typing import Any, Literal, Self
 
 import structlog
-from pydantic import model_validator
+from pydantic import Field, model_validator
 
 from quorate.infra import settings
 from quorate.schemas.base import Frozen
@@ -59,6 +60,8 @@ class OpenClip(Clip):
         `auto` encodes images in bf16 where the processor or card has fast instructions for it, and is fp32 otherwise.
         repo: a CLIP or SigLIP of transformers on the Hugging Face hub, e.g. google/siglip-base-patch16-224, or
         NAME@REVISION. A folder that transformers has saved goes into `weights`. fit: `model.fit` sets it.
+        reduced_decoding: decode a large JPEG at a half, a quarter or an eighth of its size, which is several times as
+        fast and changes its feature slightly. `quorate init` sets it.
         """
 
         model: str | None = None
@@ -68,6 +71,7 @@ class OpenClip(Clip):
         precision: Literal[Precision, "auto"] = "fp32"
         repo: str | None = None
         fit: FitParameter = None
+        reduced_decoding: bool = Field(default=False, exclude_if=operator.not_)
 
         @model_validator(mode="after")
         def _some_source(self) -> Self:
@@ -93,6 +97,10 @@ class OpenClip(Clip):
     def is_slow(self) -> bool:
         """A CPU encodes only a few images per second with a published model."""
         return True
+
+    @property
+    def _reduced_decoding(self) -> bool:
+        return self.params.reduced_decoding
 
     @property
     def untrained(self) -> str:

@@ -6,11 +6,12 @@ from itertools import compress
 from pathlib import Path
 
 import torch
+import yaml
 
 from quorate.infra.formats.yaml_files import Document
 from quorate.orchestrator.discovery.image_shapes import choose_fit
 from quorate.orchestrator.discovery.labelled import Labelled
-from quorate.orchestrator.discovery.new_experiment import PHOTOS, _backbone
+from quorate.orchestrator.discovery.new_experiment import PARAMS, PHOTOS, _backbone
 from quorate.orchestrator.formatting import listed
 from quorate.orchestrator.use.labelled_features import readable_features
 from quorate.orchestrator.use.review.left_out_scores import left_out_scores
@@ -40,7 +41,7 @@ def model_for(labelled: Labelled, backbone: str | None = None) -> Model:
     images = labelled.images
     everybody = Owner("all", images, all_for_testing(len(images)))
     name = backbone or _backbone(Owners({"all": everybody}, {}, images.classes))[0]
-    chosen = {"name": name, "params": {"precision": "auto"} if name == PHOTOS else {}}
+    chosen = {"name": name, "params": yaml.safe_load(PARAMS) if name == PHOTOS else {}}
     values = {"backbone": chosen, "inner_blocks": name == PHOTOS and images.objective == "single_label"}
     document = Document(values)
     model = parse(Model, document.values, document.place, document.written)

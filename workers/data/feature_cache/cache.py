@@ -13,6 +13,7 @@ from quorate.schemas.errors import StoreError
 from quorate.workers.data.feature_cache.claims import CLAIMS, EncodingClaims
 from quorate.workers.data.feature_cache.legacy_features import is_reusable, legacy_key
 from quorate.workers.data.feature_cache.sqlite_store import Read, SqliteStore
+from quorate.workers.pixels import jpeg_reduction
 
 T = TypeVar("T")
 
@@ -22,9 +23,10 @@ IMAGE = "image:shown:"
 log = structlog.get_logger()
 
 
-def image_key(content: bytes) -> str:
-    """The key of an image's feature, which depends only on the content of the file."""
-    return f"{IMAGE}{digest(content)}"
+def image_key(content: bytes, min_side: int = 0) -> str:
+    """The key of an image's feature: the content of the file, and its scale if `decode` reduces it with `min_side`."""
+    factor = jpeg_reduction.factor(content, min_side)
+    return f"{IMAGE}{digest(content)}" + (f":1/{factor}" if factor > 1 else "")
 
 
 class FeatureCache:
