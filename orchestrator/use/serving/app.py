@@ -62,8 +62,9 @@ def make_app(predictor: Predictor, limits: Limits, token: str) -> Starlette:
         return Route(path, endpoint, methods=[method])
 
     routes = [route(path, _file(*file), is_public=True) for path, file in PAGE.items()]
-    routes += [route("/health", _constant({"status": "ok"}), is_public=True)]
-    routes += [route(f"/v2/health/{state}", _constant({state: True}), is_public=True) for state in ("live", "ready")]
+    routes += [route("/health", _constant({"status": "ok"}, predictor.check_ready), is_public=True)]
+    routes += [route("/v2/health/live", _constant({"live": True}), is_public=True)]
+    routes += [route("/v2/health/ready", _constant({"ready": True}, predictor.check_ready), is_public=True)]
     routes += [route("/predict", handlers.predict, "POST"), route("/model", handlers.model)]
     routes += [route("/metrics", handlers.show_metrics), route("/v2", _constant(open_inference.SERVER))]
     for model in ("/v2/models/{name}", "/v2/models/{name}/versions/{version}"):
@@ -103,6 +104,7 @@ class _Handlers:
 
     async def ready(self, request: Request) -> Response:
         self._check_model(request)
+        self._predictor.check_ready()
         return JSONResponse({"name": self._protocol.name, "ready": True})
 
     async def infer(self, request: Request) -> Response:
@@ -121,8 +123,9 @@ class _Handlers:
             raise HTTPException(404, f"there is no such model: this server has {name!r} in version {version}")
 
 
-def _constant(document: object) -> Handler:
+def _constant(document: object, check: Callable[[], None] = lambda: None) -> Handler:
     async def handler(_: Request) -> Response:
+        check()
         return JSONResponse(document)
 
     return handler

@@ -6,11 +6,13 @@ waiting for it. An unreadable image is therefore refused without waiting for the
 
 import asyncio
 import io
+import traceback
 from collections.abc import Callable, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 from queue import SimpleQueue
 from typing import TypeVar
 
+import structlog
 import torch
 from PIL import Image
 from starlette.exceptions import HTTPException
@@ -21,6 +23,8 @@ from quorate.workers.inference._from_bytes import answers_to_pixels, pixels_of
 from quorate.workers.inference.classifier import Classifier, Unreadable
 
 T = TypeVar("T")
+
+log = structlog.get_logger()
 
 
 class Predictor:
@@ -33,6 +37,19 @@ class Predictor:
         self._batch = model.features.backbone.image_batch * torch.get_num_threads()
         self._waiting: SimpleQueue[tuple[torch.Tensor, Future[Answer | Unreadable]]] = SimpleQueue()
         self._decoder, self._classifier = ThreadPoolExecutor(1, "decoder"), ThreadPoolExecutor(1, "classifier")
+        self._works = True
+        self._test: Future[None] | None = None
+
+    def check_ready(self) -> None:
+        """Raises HTTPException if the model has failed on a grey image too. It is then tried again, for the next call.
+
+        After most errors of CUDA, all later calls of the process fail. Others pass, such as a lack of memory.
+        """
+        if self._works:
+            return
+        if self._test is None or self._test.done():
+            self._test = self._classifier.submit(self._test_model)
+        raise HTTPException(503, "the model fails on a grey test image: see the log, and restart the server")
 
     async def answers(self, files: Sequence[bytes]) -> list[Answer]:
         """An answer for the bytes of each image file. Raises HTTPException if one cannot be read."""
@@ -65,11 +82,26 @@ class Predictor:
         try:
             answers = answers_to_pixels(self.model, [pixels for pixels, _ in jobs])
         except Exception as e:  # each request fails with it, and the server goes on
+            traceback.clear_frames(e.__traceback__)  # their tensors may fill the GPU
+            self._test_model()
             for _, future in jobs:
                 future.set_exception(e)
             return
+        if not self._works or any(isinstance(answer, Unreadable) for answer in answers):
+            self._test_model()
         for (_, future), answer in zip(jobs, answers, strict=True):
             future.set_result(answer)
+
+    def _test_model(self) -> None:
+        """Find out whether a failure was the model's or the image's."""
+        try:
+            _first_answer(self.model)
+        except Exception as e:
+            if self._works:
+                log.error("the server is not ready, because the model fails on a grey image", error=repr(e))
+            self._works = False
+        else:
+            self._works = True
 
 
 def _or_reason(unpack: Callable[[], T]) -> T | Unreadable:
