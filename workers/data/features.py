@@ -8,13 +8,16 @@ A deadline may interrupt the work. The chunk under way is still encoded and cach
 are fast, so that the next attempt continues from there.
 """
 
+import os
 import struct
 import time
-from collections.abc import Callable, Iterable, Iterator, Sequence
-from contextlib import closing
-from dataclasses import dataclass, replace
+from collections.abc import Callable, Generator, Iterable, Iterator, Sequence, Sized
+from contextlib import closing, nullcontext, suppress
+from dataclasses import dataclass, field, replace
 from functools import cached_property, partial
+from itertools import chain, islice
 from pathlib import Path
+from typing import TypeVar
 
 import numpy as np
 import torch
@@ -29,6 +32,7 @@ from quorate.workers.data.feature_cache.claims import EncodingClaims
 from quorate.workers.data.feature_cache.sqlite_store import Read
 from quorate.workers.data.prefetch import decoder_count, decoders, prefetch, run_to_end
 from quorate.workers.models._base import Backbone
+from quorate.workers.models._reproducible import one_by_one
 from quorate.workers.pixels.decoding_processes import DecodingProcesses, Reader, read_resized
 from quorate.workers.pixels.image_files import read
 from quorate.workers.plugins import with_defaults
@@ -55,8 +59,10 @@ MANY_FILES = 1000
 FEW_CORES = 2
 """Up to this number, threads decode faster than processes."""
 
-Decode = Callable[[Iterable[str], Iterable[Path]], Iterator[torch.Tensor]]
-"""From keys and their files to pixels, float32 (3, H, W), in this order. Raises DataError."""
+Decode = Callable[[Iterable[str], Iterable[Path]], Iterator[torch.Tensor | DataError]]
+"""From keys and their files to pixels, float32 (3, H, W), or to why there are none, in this order."""
+
+T = TypeVar("T")
 
 
 @dataclass(frozen=True)
@@ -72,7 +78,7 @@ class _Chunk:
     """Some files. keys: those of all, in order. cached: features found in the cache.
 
     fresh: images to encode here, with one file for each key; pixels: theirs, float32 (F, 3, H, W). claimed: images that
-    another process is encoding.
+    another process is encoding. unreadable: why files have no pixels. paths: of all files, in order.
     """
 
     keys: list[str]
@@ -80,6 +86,8 @@ class _Chunk:
     fresh: dict[str, Path]
     pixels: torch.Tensor
     claimed: dict[str, Path]
+    unreadable: dict[Path, DataError]
+    paths: list[Path] = field(default_factory=list)
 
 
 class _Result:
@@ -136,6 +144,22 @@ class Features:
                 result.encodes += latest.encodes
         return result.encoded()
 
+    def stream(self, paths: Iterable[Path]) -> Generator[torch.Tensor | DataError]:
+        """For each file, in order, its feature float32 (D,), or why it has none. Memory holds two chunks.
+
+        It claims no images, because other processes would then wait for as long as the caller pauses.
+        """
+        paths, count = counted(paths)
+        with closing(self._encoded_chunks(paths, count, None)) as chunks:
+            for chunk, fresh in chunks:
+                for key, path in zip(chunk.keys, chunk.paths, strict=True):
+                    if data := fresh.get(key) or chunk.cached.get(key):
+                        yield torch.from_numpy(np.frombuffer(data, "<f2").astype(np.float32))
+                    elif path in chunk.unreadable:
+                        yield chunk.unreadable[path]
+                    else:  # a copy of an image that is unreadable or in the chunk before, or its chunk has failed
+                        yield or_error(lambda one: self.images([one]).features[0], path)
+
     def missing(self, paths: Sequence[Path]) -> list[Path]:
         """One file for each image whose feature is not cached. Raises DataError naming a file that cannot be read."""
         files: dict[str, Path] = {}
@@ -164,24 +188,40 @@ class Features:
 
     def _encode_unclaimed(self, paths: Sequence[Path], claims: EncodingClaims) -> _Result:
         """Encode the images that no other process is encoding. Holds no claims when it returns."""
-        result, began = _Result(len(paths), self.backbone.dim), time.monotonic()
-        self._chunk_size = self._chunk_size or self._min_chunk
-        threaded = len(paths) > min(self._chunk_size, MAX_CHUNK)
-        with closing(prefetch(self._chunks(paths, claims), threaded=threaded)) as chunks:
-            for chunk in chunks:
+        result = _Result(len(paths), self.backbone.dim)
+        with closing(self._encoded_chunks(paths, len(paths), claims)) as chunks:
+            for chunk, fresh in chunks:
                 result.add(chunk)
-                self._cached += len(chunk.keys) - len(chunk.fresh) - len(chunk.claimed)
-                if chunk.fresh:
-                    began += 0 if result.encodes else self._load()
-                    result.fill(run_to_end(partial(self._encode, chunk)))
-                    claims.drop(chunk.fresh)
-                    result.encodes += len(chunk.fresh)
-                    seconds, cached, self._cached = time.monotonic() - began, self._cached, 0
-                    left, is_kept = len(paths) - len(result.sources), not self._image_cache.has_failed
-                    report(Step(len(chunk.fresh), seconds, left, cached, is_kept), self._rate)
-                    self._resize_chunks(seconds)
-                began = time.monotonic()
+                result.fill(fresh)
+                result.encodes += len(fresh)
         return result
+
+    def _encoded_chunks(
+        self, paths: Iterable[Path], count: int, claims: EncodingClaims | None
+    ) -> Generator[tuple[_Chunk, dict[str, bytes]]]:
+        """Each chunk with the features of its fresh images. Raises DataError, unless it is for `stream`.
+
+        count: of the files, as far as it is known. claims: None for `stream`.
+        """
+        began, left, is_loaded = time.monotonic(), count, False
+        self._chunk_size = self._chunk_size or self._min_chunk
+        is_alone = claims is None and count == 1 and self.backbone.device.type != "cpu"
+        encode, threaded = self._encode_alone if is_alone else self._encode, count > min(self._chunk_size, MAX_CHUNK)
+        with closing(prefetch(self._chunks(paths, count, claims), threaded=threaded)) as chunks:
+            for chunk in chunks:
+                left, fresh = max(0, left - len(chunk.keys)), dict[str, bytes]()
+                self._cached += len(chunk.keys) - len(chunk.fresh) - len(chunk.claimed) - len(chunk.unreadable)
+                if chunk.fresh:
+                    began, is_loaded = began + (0 if is_loaded else self._load()), True
+                    with nullcontext() if claims else suppress(DataError):
+                        fresh = run_to_end(partial(encode, chunk))
+                    if claims:
+                        claims.drop(chunk.fresh)
+                    seconds, cached, self._cached = time.monotonic() - began, self._cached, 0
+                    report(Step(len(chunk.fresh), seconds, left, cached, not self._image_cache.has_failed), self._rate)
+                    self._resize_chunks(seconds)
+                yield chunk, fresh
+                began = time.monotonic()
 
     def _load(self) -> float:
         """Load the backbone. Returns the seconds for that, which say nothing about the speed of encoding."""
@@ -199,15 +239,16 @@ class Features:
     def _min_chunk(self) -> int:
         return min(MIN_CHUNK, MIN_BATCHES * self.backbone.image_batch)
 
-    def _chunks(self, paths: Sequence[Path], claims: EncodingClaims) -> Iterator[_Chunk]:
+    def _chunks(self, paths: Iterable[Path], count: int, claims: EncodingClaims | None) -> Iterator[_Chunk]:
         """The files in chunks that have at most `_chunk_size` images to encode, already decoded."""
         seen: set[str] = set()  # keys in earlier chunks: they are encoded already, or about to be
+        rest = iter(paths)
         with self._image_cache.reading() as cached, DecodingProcesses() as processes, decoders() as pool:
-            decode = partial(pool.map, partial(self._pixels, _reader(len(paths), processes)))
-            for start in range(0, len(paths), MAX_CHUNK):
-                some = paths[start : start + MAX_CHUNK]
+            pixels = partial(self._pixels, fastest_reader(count, processes))
+            decode: Decode = partial(pool.map, pixels if claims else partial(or_error, pixels))
+            while some := list(islice(rest, MAX_CHUNK)):
                 each = pool.map if len(some) > FEW_FILES else map  # which starts no threads
-                files = list(zip(each(self._key, some), some, strict=True))
+                files = list(zip(each(self._key if claims else self._key_or_name, some), some, strict=True))
                 known = cached({k for k, _ in files} - seen, 2 * self.backbone.dim)
                 missing = {k: path for k, path in files if k not in known and k not in seen}
                 known |= self._image_cache.adopt_legacy(missing, 2 * self.backbone.dim, cached, pool)
@@ -215,24 +256,35 @@ class Features:
                     places = [i for i, (k, _) in enumerate(files) if k not in known and k not in seen]
                     size = min(self._chunk_size, MAX_CHUNK)
                     end = places[size] if len(places) > size else len(files)
-                    keys = [k for k, _ in files[:end]]
+                    keys, own = [k for k, _ in files[:end]], [path for _, path in files[:end]]
                     chunk = self._chunk(dict(files[i] for i in places[:size]), cached, claims, decode)
-                    yield replace(chunk, keys=keys, cached=known | chunk.cached)
-                    seen.update(keys)
+                    yield replace(chunk, keys=keys, paths=own, cached=known | chunk.cached)
+                    if not claims:
+                        seen.clear()  # a stream may have any length, and all chunks before this one are cached by now
+                    seen.update(keys if claims else chunk.fresh)
                     files = files[end:]
 
-    def _chunk(self, missing: dict[str, Path], cached: Read, claims: EncodingClaims, decode: Decode) -> _Chunk:
+    def _chunk(self, missing: dict[str, Path], cached: Read, claims: EncodingClaims | None, decode: Decode) -> _Chunk:
         """Claim images that were not in the cache, and decode those that no other process has claimed."""
-        mine = self._image_cache.claim(claims, missing)
-        done = cached(mine, 2 * self.backbone.dim)  # by another process since the first look
-        claims.drop(done)
-        fresh = {k: path for k, path in missing.items() if k in mine and k not in done}
+        mine = self._image_cache.claim(claims, missing) if claims else set(missing)
+        done = cached(mine, 2 * self.backbone.dim)  # since the first look
+        if claims:
+            claims.drop(done)
+        wanted = {k: path for k, path in missing.items() if k in mine and k not in done}
         claimed = {k: path for k, path in missing.items() if k not in mine}
-        pixels = list(decode(fresh, fresh.values()))
-        return _Chunk(list(missing), done, fresh, torch.stack(pixels or [torch.zeros(0)]), claimed)
+        decoded = dict(zip(wanted, decode(wanted, wanted.values()), strict=True))
+        pixels = {k: found for k, found in decoded.items() if isinstance(found, torch.Tensor)}
+        unreadable = {wanted[k]: found for k, found in decoded.items() if isinstance(found, DataError)}
+        fresh, stacked = {k: wanted[k] for k in pixels}, torch.stack(list(pixels.values()) or [torch.zeros(0)])
+        return _Chunk(list(missing), done, fresh, stacked, claimed, unreadable)
 
     def _key(self, path: Path) -> str:
         return image_key(read(path), min_side(self.backbone))
+
+    def _key_or_name(self, path: Path) -> str:
+        """A file that cannot be read gets a key that no cache has. It fails again when it is decoded."""
+        key = or_error(self._key, path)
+        return key if isinstance(key, str) else f"unreadable:{digest(os.fsencode(path))}"
 
     def _pixels(self, reader: Reader, key: str, path: Path) -> torch.Tensor:
         # The file is read again, because the files of a whole chunk may not fit into memory.
@@ -243,13 +295,19 @@ class Features:
 
     def _encode(self, chunk: _Chunk) -> dict[str, bytes]:
         """Encode and cache the fresh images of a chunk."""
+        return self._image_cache.write(self._rows(chunk))
+
+    def _encode_alone(self, chunk: _Chunk) -> dict[str, bytes]:
+        """Encode one image on a GPU without padding. It rounds differently then, so the feature is not cached."""
+        with one_by_one():
+            return self._rows(chunk)
+
+    def _rows(self, chunk: _Chunk) -> dict[str, bytes]:
         rows = self.backbone.encode_images(chunk.pixels).to(torch.float16)
         for path, row in zip(chunk.fresh.values(), rows, strict=True):
             if not bool(row.isfinite().all()):
                 raise DataError(f"cannot use {path}: the backbone's feature of it is not finite in half precision")
-        return self._image_cache.write(
-            {k: row.numpy().astype("<f2").tobytes() for k, row in zip(chunk.fresh, rows, strict=True)}
-        )
+        return {k: row.numpy().astype("<f2").tobytes() for k, row in zip(chunk.fresh, rows, strict=True)}
 
     def _encode_classes(self, names: dict[str, str], prompts: Sequence[str]) -> dict[str, bytes]:
         """Features of class names by key. One call encodes all texts, which is faster than one for each class."""
@@ -262,6 +320,24 @@ def _mean_direction(rows: torch.Tensor) -> bytes:
     return torch.nn.functional.normalize(mean, dim=0).numpy().astype("<f4").tobytes()
 
 
-def _reader(files: int, processes: DecodingProcesses) -> Reader:
+def counted(paths: Iterable[Path]) -> tuple[Iterable[Path], int]:
+    """The same paths, and their number. Those of an iterator are counted only up to MANY_FILES."""
+    if isinstance(paths, Sized):
+        return paths, len(paths)
+    rest = iter(paths)
+    first = list(islice(rest, MANY_FILES))
+    return chain(first, rest), len(first)
+
+
+def or_error(work: Callable[..., T], *args: object) -> T | DataError:
+    """The result of the work, or its DataError without the frames, which hold the content of a file."""
+    try:
+        return work(*args)
+    except DataError as e:
+        e.__cause__ = e.__context__ = None
+        return e.with_traceback(None)
+
+
+def fastest_reader(files: int, processes: DecodingProcesses) -> Reader:
     """The fastest way to decode so many files on this machine."""
     return read_resized if files < MANY_FILES or decoder_count() <= FEW_CORES else processes.read_resized

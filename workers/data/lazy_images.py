@@ -1,17 +1,23 @@
 """Images for training inside the image tower: read and decoded when they are used, so memory holds only one batch."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Generator, Iterable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
 from dataclasses import dataclass, field, replace
+from functools import partial
+from itertools import chain, islice
 from pathlib import Path
 from typing import cast
 
 import torch
 
+from quorate.schemas.errors import DataError
 from quorate.workers.data.backbone_input import read_input
-from quorate.workers.data.prefetch import decoder_count
+from quorate.workers.data.features import counted, fastest_reader, or_error
+from quorate.workers.data.prefetch import decoder_count, decoders, prefetch
 from quorate.workers.device import CPU
 from quorate.workers.models._base import Backbone
+from quorate.workers.pixels.decoding_processes import DecodingProcesses
 
 BATCH = 32
 """Images decoded at a time when all are used."""
@@ -56,6 +62,24 @@ class LazyImages:
 
     def _pixels(self, path: Path) -> torch.Tensor:
         return read_input(path, self.backbone)[1]
+
+
+def pixel_stream(paths: Iterable[Path], backbone: Backbone, together: int) -> Generator[torch.Tensor | DataError]:
+    """For each file, in order, its pixels float32 (3, H, W), or why it has none.
+
+    While the caller works on so many `together`, the next ones are decoded.
+    """
+    paths, count = counted(paths)
+
+    def groups(rest: Iterator[Path]) -> Iterator[list[torch.Tensor | DataError]]:
+        with DecodingProcesses() as processes, decoders() as pool:
+            reader = fastest_reader(count, processes)
+            pixels = partial(or_error, lambda path: read_input(path, backbone, reader)[1])
+            while some := list(islice(rest, together)):
+                yield list(pool.map(pixels, some))
+
+    with closing(prefetch(groups(iter(paths)), threaded=count > together)) as decoded:
+        yield from chain.from_iterable(decoded)
 
 
 def select(x: torch.Tensor, chosen: torch.Tensor) -> torch.Tensor:

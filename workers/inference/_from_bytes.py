@@ -1,6 +1,6 @@
 """Classifies images that are in memory. It writes no file and does not use the feature cache.
 
-The steps are those that a file takes through `Features.images`, so that the answers have the same bits.
+The steps are those that a file takes through `Features.images`, so that on a CPU the answers have the same bits.
 """
 
 from collections.abc import Sequence
@@ -10,6 +10,7 @@ import torch
 from quorate.workers.data.backbone_input import min_side
 from quorate.workers.inference._answer import Answer
 from quorate.workers.inference.classifier import Classifier, Unreadable
+from quorate.workers.models._reproducible import one_by_one
 from quorate.workers.pixels.decoding import decode
 
 
@@ -29,7 +30,8 @@ def answers_to_pixels(model: Classifier, images: Sequence[torch.Tensor]) -> list
     """An answer for each result of `pixels_of`. It does not depend on the other images."""
     inputs = torch.stack(list(images))
     if model.module.cached:
-        inputs = model._image_features.backbone.encode_images(inputs).half().float()
+        with one_by_one():
+            inputs = model._image_features.backbone.encode_images(inputs).half().float()
     return [_answer(model, row) for row in torch.split(inputs, 1)]  # in a batch, the module would round differently
 
 

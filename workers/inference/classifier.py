@@ -1,9 +1,10 @@
 """Classifies image files with an adapter on its backbone, with the same probabilities as in its run."""
 
 import io
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
+from contextlib import closing
 from dataclasses import dataclass, field, replace
-from itertools import accumulate
+from itertools import accumulate, islice
 from pathlib import Path
 from typing import Any
 
@@ -22,7 +23,7 @@ from quorate.schemas.objective import THRESHOLD, Objective
 from quorate.schemas.validation_errors import error_text, shorten
 from quorate.workers.data._statistics import UnitParts, image_features
 from quorate.workers.data.features import Features
-from quorate.workers.data.lazy_images import LazyImages, in_batches
+from quorate.workers.data.lazy_images import in_batches, pixel_stream
 from quorate.workers.device import CPU, within_memory
 from quorate.workers.inference._answer import Answer
 from quorate.workers.inference._familiar import distance_of
@@ -38,7 +39,7 @@ from quorate.workers.tensors import Tensors, below
 from quorate.workers.training import one_thread
 
 TOGETHER = 64
-"""Images that are in memory at the same time. With 336 pixels a side they take 87 MB."""
+"""Images that the module gets at the same time. With 336 pixels a side they take 87 MB."""
 
 
 class Probabilities(nn.Module):
@@ -141,10 +142,17 @@ class Classifier:
         for answer in self._answers(paths):
             yield answer if isinstance(answer, Unreadable) else answer.probabilities
 
-    def _answers(self, paths: Sequence[Path]) -> Iterator[Answer | Unreadable]:
-        """As `classify`, with the flags."""
-        for start in range(0, len(paths), TOGETHER):
-            yield from self._classify(paths[start : start + TOGETHER])
+    def _answers(self, paths: Iterable[Path]) -> Iterator[Answer | Unreadable]:
+        """As `classify`, with the flags. Later files are decoded while the tower computes."""
+        if self.module.cached:
+            inputs = self._image_features.stream(paths)
+        else:
+            inputs = pixel_stream(paths, self.features.backbone, TOGETHER)
+        with closing(inputs):
+            while some := list(islice(inputs, TOGETHER)):
+                readable = [x for x in some if isinstance(x, torch.Tensor)]
+                answers = iter(self._answers_to(torch.stack(readable)) if readable else ())
+                yield from (Unreadable(str(x)) if isinstance(x, DataError) else next(answers) for x in some)
 
     def _answers_to(self, inputs: torch.Tensor) -> list[Answer]:
         """inputs: those of the module, raw features or preprocessed images."""
@@ -193,26 +201,6 @@ class Classifier:
             reason = " ".join(str(e).split())[:200]
             raise ConfigError(f"torch.export cannot export method {self.facts.method.name}: {reason}") from e
         return archive.getvalue()
-
-    def _classify(self, paths: Sequence[Path]) -> Iterator[Answer | Unreadable]:
-        # An unreadable file is found by halving, so that the others are still encoded together.
-        try:
-            inputs = self._inputs(paths)
-        except DataError as e:
-            if len(paths) == 1:
-                yield Unreadable(str(e))
-                return
-            half = len(paths) // 2
-            yield from self._classify(paths[:half])
-            yield from self._classify(paths[half:])
-            return
-        yield from self._answers_to(inputs)
-
-    def _inputs(self, paths: Sequence[Path]) -> torch.Tensor:
-        """The module's input for these files. Raises DataError."""
-        if self.module.cached:
-            return self._image_features.images(paths).features
-        return LazyImages(tuple(paths), self.features.backbone)[torch.arange(len(paths))]
 
 
 def classifier(adapter: Adapter, cache: Path, allowed: Collection[str] | None = ()) -> Classifier:

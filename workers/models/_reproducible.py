@@ -2,6 +2,7 @@
 
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, nullcontext
+from contextvars import ContextVar
 from functools import partial
 from threading import Lock
 
@@ -22,8 +23,22 @@ BATCH, BATCH_OF = 32, {"cuda": 64}
 shape, and they round differently. With 64 a GPU is 10 % faster in fp32 and 30 % in bf16 than with 32 (ViT-B/32, H100),
 and two batches of ViT-L/14 at 336 pixels fit into 8 GB."""
 
+_ONE_BY_ONE = ContextVar("one by one", default=False)
 
 Rows = list[torch.Tensor]
+
+
+@contextmanager
+def one_by_one() -> Iterator[None]:
+    """In this context a GPU computes each row by itself, without padding. A CPU computes as always.
+
+    The bits of a row still do not depend on the others, but they may differ from those in a batch. Do not cache them.
+    """
+    token = _ONE_BY_ONE.set(True)
+    try:
+        yield
+    finally:
+        _ONE_BY_ONE.reset(token)
 
 
 def batch_size(device: torch.device, cpu_batch: int) -> int:
@@ -45,7 +60,7 @@ def encode(
     Each batch runs on one thread, because dividing it among threads would change its bits. The process's torch threads
     compute different batches instead. up_to: for a tower that allows AnyBatch, the most rows in a batch.
     """
-    size = batch_size(device, cpu_batch)
+    size = 1 if _ONE_BY_ONE.get() and device.type != "cpu" else batch_size(device, cpu_batch)
 
     def run(rows: torch.Tensor) -> torch.Tensor:
         rows = rows if up_to else _padded(rows, size)

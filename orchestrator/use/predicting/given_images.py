@@ -1,5 +1,6 @@
 """The images in the files and folders that `quorate predict` is given."""
 
+from collections import deque
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field
 from itertools import islice
@@ -20,7 +21,7 @@ MAX_NAMED = 10
 """How many of the files left out are named. With --json all are."""
 
 AHEAD = 1024
-"""Paths that are in memory at the same time. The first so many set the width of the column."""
+"""The first so many paths set the width of the column."""
 
 
 @dataclass
@@ -50,12 +51,17 @@ class GivenImages:
         """Each image with its answer, or with the reason why it cannot be read."""
         from quorate.workers.inference.classifier import Unreadable  # noqa: PLC0415
 
-        paths = self.walk(lambda other: self.left_out.append(path_text(other)))
-        while some := list(islice(paths, AHEAD)):
-            for path, answer in zip(some, model._answers(some), strict=True):
-                self.images += 1
-                self.unreadable += isinstance(answer, Unreadable)
-                yield path, answer.why if isinstance(answer, Unreadable) else answer
+        waiting = deque[Path]()  # another thread reads ahead, which `itertools.tee` does not allow
+
+        def paths() -> Iterator[Path]:
+            for path in self.walk(lambda other: self.left_out.append(path_text(other))):
+                waiting.append(path)
+                yield path
+
+        for answer in model._answers(paths()):
+            self.images += 1
+            self.unreadable += isinstance(answer, Unreadable)
+            yield waiting.popleft(), answer.why if isinstance(answer, Unreadable) else answer
 
     def print_left_out(self) -> None:
         """Name the files that are not images."""
