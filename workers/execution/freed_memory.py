@@ -1,13 +1,15 @@
-"""Keeps the working copies of large owners from piling up in memory.
+"""Keeps the working copies of large owners, and what earlier runs have left, from piling up in memory.
 
 glibc serves tensors of up to 32 MB from its heap, and seldom uses the gap that one leaves for the next of that size. A
 few copies of an owner's features then take as much memory as a dozen.
 """
 
 import ctypes
+import gc
 import sys
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from pathlib import Path
 
 MANY_IMAGES = 4096
 """An owner with more images is large. The copies of smaller ones are not worth the time that new pages take."""
@@ -17,6 +19,10 @@ M_TRIM_THRESHOLD, M_MMAP_THRESHOLD = -1, -3
 
 MIB = 2**20
 
+GROWTH = 1.1
+"""A process that has grown by less than this factor is left as it is, because a collection takes longer than a small
+run."""
+
 
 @contextmanager
 def returning_freed_memory(images: int) -> Iterator[None]:
@@ -24,11 +30,45 @@ def returning_freed_memory(images: int) -> Iterator[None]:
 
     Afterwards malloc works as after `tensors.keep_freed_memory`. Does nothing without glibc.
     """
-    libc = ctypes.CDLL(None) if images > MANY_IMAGES and sys.platform == "linux" else None
-    mallopt = getattr(libc, "mallopt", lambda *_: 0)
+    mallopt = _of_glibc("mallopt") if images > MANY_IMAGES else lambda *_: 0
     mallopt(M_MMAP_THRESHOLD, MIB)
     try:
         yield
     finally:
         mallopt(M_MMAP_THRESHOLD, 31 * MIB)
         mallopt(M_TRIM_THRESHOLD, 62 * MIB)
+
+
+class Leftovers:
+    """What finished runs leave in a process.
+
+    The parts of a run refer to one another, so only a full collection frees its backbone and its features. Python
+    starts one after a number of new objects, whatever their size, and that takes many runs. glibc then keeps the freed
+    pages, unless they are at the end of a heap.
+    """
+
+    def __init__(self) -> None:
+        self._pages = 0
+
+    def release(self) -> None:
+        """Give them back to the system, unless the process has hardly grown since the last time."""
+        if _resident_pages() >= GROWTH * self._pages:
+            gc.collect()
+            _of_glibc("malloc_trim")(0)
+            self._pages = _resident_pages()
+
+
+leftovers = Leftovers()
+
+
+def _resident_pages() -> int:
+    """0 on a system that does not tell."""
+    try:
+        return int(Path("/proc/self/statm").read_bytes().split()[1])
+    except OSError:
+        return 0
+
+
+def _of_glibc(name: str) -> Callable[..., object]:
+    """A function of glibc. With another C library it does nothing."""
+    return getattr(ctypes.CDLL(None) if sys.platform == "linux" else None, name, lambda *_: 0)

@@ -50,7 +50,7 @@ MAX_LOGGED = 100
 """File names in one line of the log, at most."""
 
 MAX_CACHED = 4
-"""Entries that each cache of settings, owners or backbones holds: one per run. Features go with their owners."""
+"""Entries that each cache of settings, owners or backbones holds: one per run."""
 
 ModifiedTimes = tuple[int, ...] | None
 """When each folder of an owner was last modified, in nanoseconds."""
@@ -66,6 +66,7 @@ class Resources:
         self.allowed = (*site.data.plugins, *site.data.endpoints) if site else None
         self._features: dict[bytes, Features] = {}
         self._owners: dict[str, tuple[FileId, SplitRecord | None, Owners]] = {}
+        self._latest: Owners | None = None
         self._trackers: WeakKeyDictionary[Owner, ImageTracker] = WeakKeyDictionary()
         self._sent: dict[str, SentSetting] = {}
         self._available: WeakKeyDictionary[Owner, tuple[ModifiedTimes, Owner | None]] = WeakKeyDictionary()
@@ -142,13 +143,24 @@ class Resources:
         data = RunData(setting, run, self.cache, self.site)
         list_id, record, known = self._owners.get(data.owners_key, (None, None, None))
         if known and data.list_id() in (list_id, None) and setting.split in (record, None):
+            self._latest = known
             return known
+        self._forget_older_features()
         owners, tracker = data.owners()
         self._trackers.update(dict.fromkeys((owners.clients | owners.held_out).values(), tracker))
         if skipped := owners.skipped:  # the names stay on this machine; only their number is sent
             log.warning("skipped images", count=len(skipped), files=[str(f) for f in skipped[:MAX_LOGGED]])
         self._owners.pop(data.owners_key, None)
+        self._latest = owners
         return _cached(self._owners, data.owners_key, lambda: (data.list_id(), setting.split, owners))[2]
+
+    def _forget_older_features(self) -> None:
+        """Before another run adds its features, keep only those of the run that had the last task.
+
+        A worker is not told that a run has ended. One that has not reads its features from the cache again.
+        """
+        latest = (self._latest.clients | self._latest.held_out).values() if self._latest else ()
+        self._encoded = WeakKeyDictionary({own: self._encoded[own] for own in latest if own in self._encoded})
 
     def available(self, owner: Owner, modified: dict[Path, int] | None = None) -> Owner:
         """The owner with its images where they are now, without those that were deleted since the run began.

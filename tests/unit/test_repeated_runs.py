@@ -1,0 +1,58 @@
+"""What earlier runs leave in a program and in a worker. benchmarks/repeated_runs.py measures it in megabytes."""
+
+import gc
+import weakref
+
+import pytest
+
+import quorate
+from quorate.schemas.experiment import Setting
+from quorate.workers.data.features import Features
+from quorate.workers.execution import freed_memory
+from quorate.workers.execution.resources import Resources
+from quorate.workers.setting import agree
+from tests.support.serving import ROUNDS
+from tests.support.toys import experiment, paint
+
+
+@pytest.fixture
+def asked(tmp_path):
+    return experiment(paint(tmp_path / "images", per_class=5), rounds=ROUNDS, evaluate={"every": 0})
+
+
+def test_a_run_in_python_leaves_no_backbone_alive(asked, tmp_path, monkeypatch):
+    backbones, init = [], Features.__init__
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr(Features, "__init__", lambda *args: backbones.append(weakref.ref(args[1])) or init(*args))
+    monkeypatch.setattr(freed_memory, "leftovers", freed_memory.Leftovers())
+    gc.disable()
+    try:
+        result = quorate.run(asked, verbose=False)
+        assert backbones and not any(backbone() for backbone in backbones)
+    finally:
+        gc.enable()
+    assert result.version == 1
+
+
+def test_memory_is_collected_and_then_trimmed_whenever_it_has_grown_by_a_tenth(monkeypatch):
+    calls, pages, leftovers = [], [0], freed_memory.Leftovers()
+    monkeypatch.setattr(freed_memory, "_resident_pages", lambda: pages[0])
+    monkeypatch.setattr(gc, "collect", lambda: calls.append(pages[0]))
+    monkeypatch.setattr(freed_memory, "_of_glibc", lambda name: lambda _: calls.append(name))
+    for pages[0] in (100, 104, 108, 112, 116):
+        leftovers.release()
+    assert calls == [100, "malloc_trim", 112, "malloc_trim"]
+
+
+def test_a_worker_keeps_the_features_of_a_new_run_and_of_the_run_with_the_last_task(asked, tmp_path):
+    resources, kept = Resources(tmp_path / "cache"), {}
+    features = resources.features(asked.model.backbone)
+    classes = resources.owners(asked, "a").classes
+    setting = agree(Setting(experiment=asked, classes=classes, fingerprint=features.backbone.fingerprint), features)
+
+    def alive_after_a_task_of(run):
+        owner = next(iter(resources.owners(asked, run).clients.values()))
+        kept[run] = weakref.ref(resources.examples(setting, owner)[0].x)
+        return "".join(name for name, rows in kept.items() if rows() is not None)
+
+    assert list(map(alive_after_a_task_of, "abcbd")) == ["a", "ab", "bc", "bc", "bd"]
