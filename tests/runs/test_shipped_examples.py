@@ -1,6 +1,6 @@
 """Every experiment that comes with Quorate runs for one version with its own data, partition, method and rounds.
 
-A toy backbone saves the time to encode the images.
+A toy backbone saves the time to encode the images, and `shapes` draws fewer of them.
 """
 
 from pathlib import Path
@@ -32,6 +32,8 @@ def test_it_runs(name: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> 
     changes: dict[str, Any] = {"rounds": {"versions": 1}, "evaluate": {"final": False}}
     if data.name in ("folder", "huggingface"):  # their images are downloads
         changes["data"] = {"params": stand_in(data, tmp_path)}
+    if data.name == "shapes":
+        changes["data"] = {"params": {"per_class": 10}}
     if name in SHORTER:
         changes["method"] = {"params": SHORTER[name]}
     assert quorate.run(name, verbose=False, model="tests.support.toys:ToyBackbone", **changes).details.version == 1

@@ -25,6 +25,7 @@ from quorate.orchestrator.storage.commits import Commits
 from quorate.schemas.errors import SettingsError
 from quorate.schemas.report import Report
 from tests.stack.servers import GUEST, environment, settings
+from tests.support import fork_server
 from tests.support.embedded import ignore, run
 from tests.support.fork_server import start
 from tests.support.messages import FAILURE, MANIFEST
@@ -139,7 +140,7 @@ def test_a_run_for_which_nobody_works_ends_as_failed_and_says_how_many_wait(
     (tmp_path / "x.yaml").write_text("{name: x, sites: [nobody, no-one], method: fedclip, start_s: 1, pause_s: 0}")
     env = {**os.environ, "PYTHONPATH": str(ROOT), **environment(redis_server, s3_server, tmp_path / "cache")}
     command = [*CLI, "run", "x.yaml", "--name", f"idle-{time.time_ns()}", "--json"]
-    done = subprocess.run(command, env=env, cwd=tmp_path, capture_output=True, text=True, timeout=120, check=False)
+    done = fork_server.run(command, env=env, cwd=tmp_path)
     told = Report.model_validate_json(done.stdout)
     assert (done.returncode, told.status, told.version) == (1, "failed", 0)
     assert "no answer from no-one, nobody: 1 waiting, 0 workers; 1 waiting, 0 workers" in told.reason

@@ -17,7 +17,7 @@ import pytest
 import redis
 import yaml
 
-from quorate.infra.local.child_process import Child, start, wait_for
+from quorate.infra.local.child_process import Child, wait_for
 from quorate.infra.local.free_ports import free_ports
 from quorate.infra.local.local_servers import S3, Redis, answers
 from quorate.infra.runtime import connect_blobs
@@ -27,6 +27,7 @@ from quorate.orchestrator.storage.lease import LEASE_S
 from quorate.schemas.timeline import RunTimeline
 from tests.stack.servers import HANGS_S, environment, eventually, needed, settings
 from tests.support import dashboard
+from tests.support.fork_server import start
 from tests.support.run_audit import whole
 from tests.support.toys import paint
 

@@ -40,11 +40,12 @@ MINI = {
     "text_cfg": {"context_length": 16, "vocab_size": 49408, "width": 16, "heads": 2, "layers": 1},
 }
 STRANGER = """
-import json, runpy, sys
+import gc, json, os, runpy, sys
+gc.disable()
 class Nowhere:
     def find_spec(self, name, path=None, target=None):
-        if name.partition(".")[0] == "quorate":
-            raise ImportError(name)
+        if name.partition(".")[0] in ("quorate", "transformers"):
+            raise ModuleNotFoundError(name)
 sys.meta_path.insert(0, Nowhere())
 script, *sys.argv[1:] = sys.argv[1:]
 made = runpy.run_path(script)
@@ -53,7 +54,8 @@ with torch.no_grad():
     batch = torch.stack([made["preprocess"](made["decode"](path.read_bytes())) for path in made["images"]])
     encodes = "raw features ->" in open(script).read()  # a model inside the image tower takes the images
     rows = adapter(made["encode"](clip, batch, made["config"]["inner_block_numbers"]) if encodes else batch).tolist()
-print(json.dumps([dict(zip(made["classes"], row)) for row in rows]))
+print(json.dumps([dict(zip(made["classes"], row)) for row in rows]), flush=True)
+os._exit(0)  # taking the libraries apart takes seconds
 """
 """Runs load.py where nothing of Quorate can be imported; the last line is the probabilities of all images together."""
 
