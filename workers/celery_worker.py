@@ -25,6 +25,7 @@ from pydantic import ValidationError
 
 from quorate.infra import logs
 from quorate.infra.bus import queue
+from quorate.infra.libraries import loading_torch
 from quorate.infra.local.forked_process import FORKS
 from quorate.infra.runtime import connect_worker, worker_key
 from quorate.infra.settings import read
@@ -95,7 +96,7 @@ class Process:
             os.environ["CUDA_VISIBLE_DEVICES"] = gpu
         self._pause()
         try:
-            with warn_if_slow("still loading torch: is this disk slow?"):
+            with warn_if_slow("still loading torch: is this disk slow?"), loading_torch():
                 from quorate.workers import device  # noqa: PLC0415
 
             if not self._may_use(gpu, *device.tested()):
@@ -285,7 +286,7 @@ def load() -> None:
     import quorate.infra.celery_app  # noqa: PLC0415
 
     if FORKS:
-        with warn_if_slow("still loading torch: is this disk slow?"):
+        with warn_if_slow("still loading torch: is this disk slow?"), loading_torch():
             import quorate.workers.execution.worker  # noqa: F401, PLC0415
 
 

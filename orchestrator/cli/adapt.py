@@ -7,6 +7,7 @@ from typing import Any
 import click
 
 from quorate.infra import logs
+from quorate.infra.libraries import loading_torch
 from quorate.orchestrator import formatting
 from quorate.orchestrator.api.starting_message import print_starting
 from quorate.orchestrator.cli._reading_options import READING, take_choices
@@ -29,10 +30,11 @@ def adapt(model: str, images: Path, to: Path, **options: Any) -> None:
     good start. They may lack classes of the model, and may have new ones.
     """
     print_starting(None)
-    from quorate.orchestrator.api import adapting  # noqa: PLC0415
-    from quorate.orchestrator.monitoring._encoding_status import showing_encoding  # noqa: PLC0415
-    from quorate.orchestrator.use.open_model import open_model  # noqa: PLC0415
-    from quorate.workers.device import use_exact_arithmetic  # noqa: PLC0415
+    with loading_torch():
+        from quorate.orchestrator.api import adapting  # noqa: PLC0415
+        from quorate.orchestrator.monitoring._encoding_status import showing_encoding  # noqa: PLC0415
+        from quorate.orchestrator.use.open_model import open_model  # noqa: PLC0415
+        from quorate.workers.device import use_exact_arithmetic  # noqa: PLC0415
 
     logs.setup("error")
     use_exact_arithmetic()

@@ -8,6 +8,7 @@ import sys
 import click
 
 from quorate.infra import settings
+from quorate.infra.libraries import loading_torch
 from quorate.infra.runtime import connect_blobs
 from quorate.orchestrator.api.starting_message import print_starting
 from quorate.orchestrator.cli.options import JSON
@@ -32,7 +33,8 @@ def audit(name: str, as_json: bool) -> None:
     if not (stored or saved):
         raise ConfigError(f"there is no run {name!r}", hint="quorate runs lists them")
     print_starting(None, quiet=as_json)
-    from quorate.orchestrator.audit import auditor  # noqa: PLC0415
+    with loading_torch():
+        from quorate.orchestrator.audit import auditor  # noqa: PLC0415
 
     results = [auditor.audit(commits)] if stored else []
     if saved:

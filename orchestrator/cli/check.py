@@ -14,6 +14,7 @@ import yaml
 from quorate.infra import logs, proxy, settings
 from quorate.infra.access.signatures import POOL
 from quorate.infra.formats.yaml_files import read_mapping
+from quorate.infra.libraries import loading_torch
 from quorate.infra.runtime import connect_worker
 from quorate.infra.settings import Settings, current_worker_key
 from quorate.infra.sites import joining
@@ -53,10 +54,11 @@ def _is_site(keys: Set[str]) -> bool:
 
 
 def _check_experiment(path: Path, overrides: tuple[str, ...], environment: Settings) -> int:
-    from quorate.orchestrator.api.checks import check_experiment  # noqa: PLC0415
-    from quorate.orchestrator.experiment.defaults import with_defaults  # noqa: PLC0415
-    from quorate.orchestrator.experiment.loader import read_experiment  # noqa: PLC0415
-    from quorate.orchestrator.experiment.preflight import checked_plan  # noqa: PLC0415
+    with loading_torch():
+        from quorate.orchestrator.api.checks import check_experiment  # noqa: PLC0415
+        from quorate.orchestrator.experiment.defaults import with_defaults  # noqa: PLC0415
+        from quorate.orchestrator.experiment.loader import read_experiment  # noqa: PLC0415
+        from quorate.orchestrator.experiment.preflight import checked_plan  # noqa: PLC0415
 
     experiment, findings = read_experiment(path, overrides), Findings()
     plan = checked_plan(experiment, environment)
@@ -69,8 +71,9 @@ def _check_experiment(path: Path, overrides: tuple[str, ...], environment: Setti
 
 
 def _check_site(path: Path, environment: Settings) -> int:
-    from quorate.orchestrator.api.checks import check_site  # noqa: PLC0415
-    from quorate.workers.execution.site import read_site  # noqa: PLC0415
+    with loading_torch():
+        from quorate.orchestrator.api.checks import check_site  # noqa: PLC0415
+        from quorate.workers.execution.site import read_site  # noqa: PLC0415
 
     findings = Findings()
     check_site(read_site(path), environment, findings)

@@ -6,6 +6,7 @@ from typing import Any
 import click
 
 from quorate.infra import logs
+from quorate.infra.libraries import loading_torch
 from quorate.orchestrator.api.starting_message import print_starting
 from quorate.orchestrator.cli.options import FILE
 from quorate.orchestrator.cli.result_options import MODEL, result_folder
@@ -21,7 +22,8 @@ from quorate.orchestrator.storage.model_lookup import Wanted
 def export(run: str, to: Path, *, onnx: bool, single_output: bool = False, **choice: Any) -> None:
     """Write the result of RUN into a folder that needs open_clip but not Quorate, with a model card."""
     print_starting(None)
-    from quorate.orchestrator.export import bundle  # noqa: PLC0415
+    with loading_torch():
+        from quorate.orchestrator.export import bundle  # noqa: PLC0415
 
     logs.setup("error")
     with result_folder(wanted := Wanted(run, **choice)) as found:

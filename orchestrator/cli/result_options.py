@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 
 import click
 
+from quorate.infra.libraries import loading_torch
 from quorate.orchestrator.cli.options import BEST, CLIENT, GROUP, PLUGIN, SITE, WEIGHTS, together
 from quorate.orchestrator.formatting import print_error
 from quorate.orchestrator.storage.model_lookup import Wanted
@@ -42,8 +43,9 @@ def result_folder(wanted: Wanted) -> Iterator[Found]:
 @contextmanager
 def opened_model(wanted: Wanted) -> Iterator["Opened"]:
     """The model that the options of MODEL choose. Prints its notes on stderr."""
-    from quorate.orchestrator.use.open_model import open_model  # noqa: PLC0415
-    from quorate.workers.device import use_exact_arithmetic  # noqa: PLC0415
+    with loading_torch():
+        from quorate.orchestrator.use.open_model import open_model  # noqa: PLC0415
+        from quorate.workers.device import use_exact_arithmetic  # noqa: PLC0415
 
     use_exact_arithmetic()
     with open_model(wanted) as opened:

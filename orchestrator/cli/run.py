@@ -6,6 +6,7 @@ from pathlib import Path
 import click
 
 from quorate.infra import logs
+from quorate.infra.libraries import loading_torch
 from quorate.infra.safetensors_header import read_metadata
 from quorate.orchestrator import formatting
 from quorate.orchestrator.api.starting_message import print_starting
@@ -38,9 +39,10 @@ def run(  # noqa: PLR0917 (click names each)
     """Run an EXPERIMENT, a YAML file or a name from `quorate list examples`, and write the result to runs/NAME."""
     _check_options(experiment, name, resume, seeds, overrides, standby=standby)
     print_starting(None if seeds is not None else experiment, overrides, quiet=as_json)
-    from quorate.orchestrator.api import launcher  # noqa: PLC0415
-    from quorate.orchestrator.cli import multi_seed  # noqa: PLC0415
-    from quorate.orchestrator.experiment.loader import read_experiment  # noqa: PLC0415
+    with loading_torch():
+        from quorate.orchestrator.api import launcher  # noqa: PLC0415
+        from quorate.orchestrator.cli import multi_seed  # noqa: PLC0415
+        from quorate.orchestrator.experiment.loader import read_experiment  # noqa: PLC0415
 
     logs.setup("error")  # the journal has the warnings of a worker in this process
     try:

@@ -6,6 +6,7 @@ from typing import Any
 import click
 
 from quorate.infra import logs, settings
+from quorate.infra.libraries import loading_torch
 from quorate.orchestrator.api.starting_message import print_starting
 from quorate.orchestrator.cli.result_options import MODEL, MODEL_NAME, opened_model
 from quorate.orchestrator.formatting import counted, print_error
@@ -39,8 +40,9 @@ def serve(
     check_exposure(host, token)
     with bound_socket(host, port) as bound:
         print_starting(None)
-        from quorate.orchestrator.use.serving.app import make_app  # noqa: PLC0415
-        from quorate.orchestrator.use.serving.predictor import Predictor  # noqa: PLC0415
+        with loading_torch():
+            from quorate.orchestrator.use.serving.app import make_app  # noqa: PLC0415
+            from quorate.orchestrator.use.serving.predictor import Predictor  # noqa: PLC0415
 
         logs.setup("error")
         with opened_model(Wanted(model, **choice)) as opened:

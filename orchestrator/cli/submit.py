@@ -5,6 +5,7 @@ from pathlib import Path
 import click
 
 from quorate.infra import logs, settings
+from quorate.infra.libraries import loading_torch
 from quorate.orchestrator.api.findings import Findings
 from quorate.orchestrator.api.starting_message import print_starting
 from quorate.orchestrator.cli.options import EXPERIMENT, RUN_NAME, SET
@@ -55,8 +56,9 @@ def _submit(
     spool: Spool, service: Service, file: Path, name: str | None, overrides: tuple[str, ...]
 ) -> tuple[Job, str]:
     print_starting(file, overrides)
-    from quorate.orchestrator.experiment.loader import read_experiment  # noqa: PLC0415
-    from quorate.orchestrator.service import submission  # noqa: PLC0415
+    with loading_torch():
+        from quorate.orchestrator.experiment.loader import read_experiment  # noqa: PLC0415
+        from quorate.orchestrator.service import submission  # noqa: PLC0415
 
     logs.setup("error")
     plan = submission.checked(read_experiment(file, overrides), service)

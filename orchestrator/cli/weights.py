@@ -6,6 +6,7 @@ from pathlib import Path
 import click
 
 from quorate.infra import logs, settings
+from quorate.infra.libraries import loading_torch
 from quorate.orchestrator.api.starting_message import print_starting
 from quorate.orchestrator.cli.options import FILE
 from quorate.orchestrator.formatting import plain, size
@@ -29,7 +30,8 @@ def weights(backbone: str | None, to: Path | None) -> None:
         hint = "write OWNER/NAME or MODEL:TAG; `small` and `tiny` come with Quorate, and need no copy"
         raise ConfigError(f"{backbone!r} is not the name of a published model", hint=hint)
     print_starting(None)
-    from quorate.workers.models import _recommended, open_clip  # noqa: PLC0415
+    with loading_torch():
+        from quorate.workers.models import _recommended, open_clip  # noqa: PLC0415
 
     logs.setup("error")
     root, name = to or settings.read().weights, backbone or _recommended.pinned()

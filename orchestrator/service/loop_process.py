@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, BinaryIO
 
 from quorate.infra import logs, settings
+from quorate.infra.libraries import loading_torch
 from quorate.infra.runtime import connect_state
 from quorate.orchestrator.formatting import one_line
 from quorate.orchestrator.service.spool import Ending, Job, Progress, Submission
@@ -77,7 +78,8 @@ def run(job: Job) -> int:
 
 
 def _launch(job: Job, submission: Submission) -> None:
-    from quorate.orchestrator.api import launcher  # noqa: PLC0415 (torch takes seconds, and the threads must not wait)
+    with loading_torch():  # only here: it takes seconds, and the threads must not wait
+        from quorate.orchestrator.api import launcher  # noqa: PLC0415
 
     experiment = None if submission.experiment is None else parse(Experiment, submission.experiment, job.name)
     with job.events.open("ab", buffering=0) as file:

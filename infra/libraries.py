@@ -1,0 +1,24 @@
+"""Lets a program of ours load torch, and end, a second sooner."""
+
+import gc
+import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+
+@contextmanager
+def loading_torch() -> Iterator[None]:
+    """Hide what the block's imports create from the garbage collector, which would scan it again and again.
+
+    All other objects of the process are hidden too, so use it only at the start of a command. It does nothing if torch
+    is loaded. Import open_clip and onnx later: at the exit, their extensions report hidden objects as leaks.
+    """
+    if "torch" in sys.modules or not gc.isenabled():
+        yield
+        return
+    gc.disable()
+    try:
+        yield
+    finally:
+        gc.freeze()
+        gc.enable()
