@@ -222,7 +222,7 @@ class Manifest(Frozen):
     """The result of a finished task.
 
     seconds: wall time on the worker. device: where it trained, evaluated or merged: `cpu`, or the name of the GPU;
-    followed by `with bf16 features` where `precision: auto` has chosen that.
+    followed by `with bf16 features` or `with int8 features` where the backbone's `precision` has chosen that.
     """
 
     wire: Wire = WIRE

@@ -11,7 +11,7 @@ from quorate.schemas.base import Choice, Frozen
 from quorate.workers.device import CPU
 
 SIGLIP = Choice(name="open_clip", params={"repo": "google/siglip-base-patch16-224", "precision": "auto"})
-"""The backbone that `quorate init` writes."""
+"""The recommended backbone, in fp32 or bf16."""
 
 QUORATE = "Quorate"
 

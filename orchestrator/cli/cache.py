@@ -23,11 +23,14 @@ from quorate.workers.data.feature_cache.sqlite_store import SqliteStore
 THUMBNAILS = "thumbnails.sqlite"
 """As in `workers.data.thumbnails`, which takes long to import."""
 
+VARIANTS = ("bf16", "int8")
+"""Of images. `BackboneCache` derives the name of their file from that of the backbone's."""
+
 
 class Kept(Frozen):
     """Features of one backbone. images, texts: how many; None if damaged. used: Unix time of the last run.
 
-    variant: `bf16` for the images that `precision: auto` has encoded so.
+    variant: `bf16` or `int8` for the images that `precision: auto` or `precision: int8` has encoded so.
     """
 
     fingerprint: str
@@ -105,7 +108,7 @@ def _prune_thumbnails(folder: Path, oldest: float | None, most: float | None) ->
 def read_cache(folder: Path) -> Cache:
     """What is in a cache. Changes nothing."""
     paths = list((folder / "features").glob("*.sqlite"))
-    variants = {digest(canonical([path.stem, "bf16"])): "bf16" for path in paths}  # as in `BackboneCache`
+    variants = {digest(canonical([path.stem, name])): name for path in paths for name in VARIANTS}
     stores = [_kept(path, variants.get(path.stem, "")) for path in paths]
     features = sorted((k for k in stores if k.images != 0 or k.texts != 0), key=lambda k: k.used, reverse=True)
     sets = [p for p in folder.glob("*/*") if p.is_dir() and not p.name.startswith(".")]

@@ -49,7 +49,7 @@ def check(folder: Path, model: Classifier) -> None:
 
 @torch.no_grad()
 def _expected(model: Classifier, files: list[Path]) -> torch.Tensor:
-    """The probabilities of `predict`. If it uses a GPU or bf16, those that it gives on a CPU in float32."""
+    """The probabilities of `predict`. If it uses a GPU, bf16 or int8, those that it gives on a CPU in float32."""
     backbone = model.features.backbone
     if backbone.device == CPU and not backbone.image_variant:
         return torch.stack([row for row in model.classify(files) if isinstance(row, torch.Tensor)])

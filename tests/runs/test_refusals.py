@@ -73,10 +73,11 @@ def test_a_worker_of_0_3_is_told_apart_with_its_cure(images, tmp_path):
     assert 'on both machines, or add defaults: "0.3" to the experiment)' in sites.run(federated()).report.reason
 
 
-def test_a_worker_that_does_not_know_precision_auto_is_told_apart_with_its_cure(images, tmp_path):
-    failure = {"code": "client", "message": "open_clip: precision: Input should be 'fp32', 'bf16' or 'fp16'"}
+@pytest.mark.parametrize(("known", "cure"), [("'bf16' or 'fp16'", "fp32"), ("'bf16', 'fp16' or 'auto'", "auto")])
+def test_a_worker_that_does_not_know_the_precision_is_told_apart_with_its_cure(images, tmp_path, known, cure):
+    failure = {"code": "client", "message": f"open_clip: precision: Input should be 'fp32', {known}"}
     sites = Federation(tmp_path, images, [Trouble("south", "describe", 0, inf, failure)])
-    assert "upgrade it, or set model.backbone.params.precision: fp32" in sites.run(federated()).report.reason
+    assert f"upgrade it, or set model.backbone.params.precision: {cure}" in sites.run(federated()).report.reason
 
 
 def test_a_worker_that_does_not_know_a_parameter_of_the_backbone_is_called_older():

@@ -641,11 +641,12 @@ def test_a_parsed_experiment_is_the_model_itself() -> None:
     assert parse(Experiment, document, "here") == Experiment.model_validate(document)
 
 
-def test_another_backbone_does_not_inherit_the_precision_that_init_wrote(tmp_path: Path) -> None:
+@pytest.mark.parametrize("precision", ["auto", "int8"])
+def test_another_backbone_does_not_inherit_the_precision_that_init_wrote(tmp_path: Path, precision: str) -> None:
     file = tmp_path / "e.yaml"
-    backbone = "{name: a/b, params: {precision: auto, reduced_decoding: true}}"
+    backbone = f"{{name: a/b, params: {{precision: {precision}, reduced_decoding: true}}}}"
     file.write_text(f"name: e\ndata: shapes\nmethod: fedavg\nmodel: {{backbone: {backbone}}}")
-    assert read_experiment(file).model.backbone.params["precision"] == "auto"
+    assert read_experiment(file).model.backbone.params["precision"] == precision
     assert read_experiment(file, ["model.backbone.name=small"]).model.backbone.params == {}
-    with pytest.raises(PluginError, match="precision: Input should be 'fp32', 'bf16', 'fp16' or 'auto'"):
+    with pytest.raises(PluginError, match="precision: Input should be 'fp32', 'bf16', 'fp16', 'auto' or 'int8'"):
         read_experiment(file, ["model.backbone.params.precision=fast"])

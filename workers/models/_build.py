@@ -53,6 +53,7 @@ class Checkpoint:
     vocabulary: the file of SigLIP's tokenizer, for such weights.
     cpu_batch: rows that a CPU encodes together. Another number may change the last bit of features that runs rely on.
     prefers_bf16: with the precision fp32, images are encoded in bf16 on a device where that is fast.
+    prefers_int8: a CPU on which bf16 is not fast encodes them in int8, if it can.
     """
 
     name: str
@@ -66,6 +67,7 @@ class Checkpoint:
     vocabulary: Path | None = None
     cpu_batch: int = BATCH
     prefers_bf16: bool = False
+    prefers_int8: bool = False
 
     @property
     def model_config(self) -> dict[str, Any]:

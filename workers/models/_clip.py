@@ -17,12 +17,12 @@ from torch import nn
 from quorate.schemas.base import canonical
 from quorate.schemas.errors import ConfigError
 from quorate.workers import device as devices
-from quorate.workers.models import _block_statistics, _prompt_embeddings, _siglip
+from quorate.workers.models import _block_statistics, _int8, _prompt_embeddings, _siglip
 from quorate.workers.models._any_batch import is_known, with_fixed_layout
 from quorate.workers.models._base import Backbone
 from quorate.workers.models._build import SHAPES_ONLY, Checkpoint, Precision, build, library
 from quorate.workers.models._module_copies import replaced
-from quorate.workers.models._packed import packed
+from quorate.workers.models._packed import packed, with_fewer_copies
 from quorate.workers.models._reproducible import BATCH, batch_size, deterministic, encode
 from quorate.workers.models._unavailable import WeightsUnavailable
 from quorate.workers.models._weights import inspect, one_line
@@ -89,8 +89,8 @@ class Clip(Backbone):
 
     @property
     def image_variant(self) -> str:
-        """`bf16` where `precision: auto` chooses that."""
-        return "bf16" if self._uses_autocast else ""
+        """`bf16` or `int8` where `precision: auto` or `precision: int8` chooses that."""
+        return "bf16" if self._uses_autocast else "int8" if self._uses_int8 else ""
 
     @property
     def dim(self) -> int:
@@ -100,7 +100,7 @@ class Clip(Backbone):
     @property
     def image_batch(self) -> int:
         """How many images it encodes together."""
-        return batch_size(self.device, self.checkpoint.cpu_image_batch)
+        return batch_size(self.device, self._cpu_image_batch)
 
     @cached_property
     def scale(self) -> float:
@@ -135,7 +135,7 @@ class Clip(Backbone):
             with torch.autocast(self.device.type, torch.bfloat16) if self._uses_autocast else nullcontext():
                 return _block_statistics.encode(model, rows.to(dtype), blocks)
 
-        size = self.checkpoint.cpu_image_batch
+        size = self._cpu_image_batch
         up_to = size if self._allows_any_batch("vision_cfg") else 0
         return encode(tower, batch, self.device, dim, size, up_to=up_to)
 
@@ -194,8 +194,24 @@ class Clip(Backbone):
         return self.checkpoint.prefers_bf16 and devices.has_fast_bf16(self.device)
 
     @cached_property
+    def _uses_int8(self) -> bool:
+        """Whether they are in int8. Logs why not, if the experiment asks for it and nothing faster is used."""
+        if not self.checkpoint.prefers_int8 or self.device != devices.CPU or self._uses_autocast:
+            return False
+        if obstacle := _int8.obstacle(self.checkpoint.architecture["vision_cfg"]):
+            log.error("images are encoded in fp32", reason=obstacle)
+        return not obstacle
+
+    @property
+    def _cpu_image_batch(self) -> int:
+        return 1 if self._uses_int8 else self.checkpoint.cpu_image_batch
+
+    @cached_property
     def _image_encoder(self) -> Any:
         """The model for `encode_images`. Where images pass one at a time, its image tower has packed weights."""
+        if self._uses_int8:
+            with deterministic():  # the rotated weights must not depend on the number of threads either
+                return replaced(self._model, {"visual": _int8.quantised(with_fewer_copies(self._model.visual))})
         if self.image_batch == 1 and self.checkpoint.precision == "fp32":
             dtype = torch.bfloat16 if self._uses_autocast else torch.float32
             return replaced(self._model, {"visual": packed(self._model.visual, dtype)})

@@ -31,12 +31,12 @@ def packed(tower: nn.Module, dtype: torch.dtype = torch.float32) -> nn.Module:
 
     Each layer is packed when it is first used. dtype: of the products, float32 or bfloat16.
     """
-    tower = _with_fewer_copies(tower)
+    tower = with_fewer_copies(tower)
     weights = sum(layer.weight.numel() for layer in tower.modules() if type(layer) is nn.Linear)
     return with_forward(tower, nn.Linear, partial(_forward, dtype)) if weights * dtype.itemsize <= MAX_BYTES else tower
 
 
-def _with_fewer_copies(tower: nn.Module) -> nn.Module:
+def with_fewer_copies(tower: nn.Module) -> nn.Module:
     """A copy that gives the same bits, and moves less memory between its products. That saves 7 % with SigLIP."""
     layers, parts = dict(tower.named_modules()), {}
     for name, layer in layers.items():

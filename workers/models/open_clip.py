@@ -12,7 +12,7 @@ from difflib import get_close_matches
 from importlib.util import find_spec
 from pathlib import Path
 from textwrap import shorten
-from typing import Any, Literal, Self
+from typing import Any, Literal, Self, cast
 
 import structlog
 from pydantic import Field, model_validator
@@ -44,6 +44,9 @@ PREPROCESS = {
 FULL_SIZE = 224
 """Pixels a side from which a model counts as large. Smaller ones are faster in large batches."""
 
+BY_MACHINE = ("auto", "int8")
+"""The precisions with weights in fp32, with which each machine chooses how it encodes images."""
+
 log = structlog.get_logger()
 
 
@@ -58,6 +61,7 @@ class OpenClip(Clip):
         images are preprocessed as for its tag, or as for OpenAI's models. quick_gelu: whether a file without a tag was
         trained with QuickGELU (OpenAI's, MetaCLIP's and some DFN's were). precision: of the computation in the towers.
         `auto` encodes images in bf16 where the processor or card has fast instructions for it, and is fp32 otherwise.
+        `int8` is like `auto`, but a processor without bf16 encodes images in int8, about twice as fast as in fp32.
         repo: a CLIP or SigLIP of transformers on the Hugging Face hub, e.g. google/siglip-base-patch16-224, or
         NAME@REVISION. A folder that transformers has saved goes into `weights`. fit: `model.fit` sets it.
         reduced_decoding: decode a large JPEG at a half, a quarter or an eighth of its size, which is several times as
@@ -68,7 +72,7 @@ class OpenClip(Clip):
         pretrained: str | None = None
         weights: Path | None = None
         quick_gelu: bool | None = None
-        precision: Literal[Precision, "auto"] = "fp32"
+        precision: Literal[Precision, "auto", "int8"] = "fp32"
         repo: str | None = None
         fit: FitParameter = None
         reduced_decoding: bool = Field(default=False, exclude_if=operator.not_)
@@ -111,7 +115,7 @@ class OpenClip(Clip):
     @property
     def _precision(self) -> Precision:
         """That of the weights."""
-        return "fp32" if self.params.precision == "auto" else self.params.precision
+        return "fp32" if self.params.precision in BY_MACHINE else cast(Precision, self.params.precision)
 
     def find(self) -> Checkpoint:
         """The architecture and its weights, downloaded if necessary. Raises ConfigError."""
@@ -121,8 +125,9 @@ class OpenClip(Clip):
         size = found.architecture["vision_cfg"].get("image_size", 224)
         preprocess = with_fit({"size": size} | PREPROCESS | found.preprocess, self.params.fit)
         batch = CPU_BATCH if isinstance(size, int) and size >= FULL_SIZE else found.cpu_batch
-        is_auto = self.params.precision == "auto"
-        return replace(found, preprocess=preprocess, precision=self._precision, cpu_batch=batch, prefers_bf16=is_auto)
+        found = replace(found, preprocess=preprocess, precision=self._precision, cpu_batch=batch)
+        asked = self.params.precision
+        return replace(found, prefers_bf16=asked in BY_MACHINE, prefers_int8=asked == "int8")
 
     def _locate(self) -> Checkpoint:
         model, where = self.params.model or "", self.params.weights

@@ -1,0 +1,157 @@
+"""`precision: int8`: its products, its towers, and the machines on which it is used."""
+
+from pathlib import Path
+
+import numpy as np
+import pytest
+import torch
+from structlog.testing import capture_logs
+from timm.models.vision_transformer import VisionTransformer
+from torch import nn
+
+from quorate.orchestrator.cli.cache import read_cache
+from quorate.workers import device
+from quorate.workers.data.features import Features
+from quorate.workers.models import _int8
+from quorate.workers.models._inner_blocks import WithStatistics
+from quorate.workers.models._int8 import LOW, Kernel, Product, quantised
+from quorate.workers.tensors import generator
+from tests.support.narrow_clips import PIXELS, clip
+from tests.support.toys import paint
+
+pytestmark = pytest.mark.skipif(
+    torch.backends.cpu.get_cpu_capability() not in _int8.INSTRUCTIONS, reason="int8 needs a processor with AVX2"
+)
+
+
+@pytest.fixture(autouse=True)
+def without_bf16(monkeypatch):
+    monkeypatch.setattr(device, "has_fast_bf16", lambda _: False)
+
+
+def drawn(*shape, seed=0):
+    return torch.randn(*shape, generator=generator(seed))
+
+
+def error(found, exact):
+    return float((found - exact).norm() / exact.norm())
+
+
+@pytest.mark.parametrize("weight", [torch.ones(8, 64), -torch.ones(8, 64), drawn(40, 96), drawn(5, 33).abs()])
+def test_no_sum_saturates_with_the_largest_inputs(weight):
+    whole, _ = _int8._whole_weights(weight)
+    pairs = whole[:, :-1:2] + whole[:, 1::2]
+    assert max(whole.abs().max(), pairs.abs().max()) in (127, 128)  # the range is used, and 255 * 128 < 2 ** 15
+    found = Kernel(whole, torch.ones(len(whole)), torch.zeros(len(whole)))(np.full((3, weight.shape[1]), 255, "u1"))
+    assert torch.equal(found, 255 * whole.sum(dim=1).expand(3, -1))
+
+
+@pytest.mark.parametrize("width", [768, 48, 33])
+def test_a_product_is_near_fp32_for_tokens_of_any_size(width):
+    weight, bias, x = drawn(20, width), drawn(20, seed=1), drawn(1, 5, width, seed=2)
+    x *= torch.tensor([1e-3, 1, 1e3, 1, 0])[:, None]
+    found = Product(weight, bias)(x) - bias
+    assert max(error(found[0, token], x[0, token] @ weight.T) for token in range(4)) < 0.03
+    assert not found[0, 4].any()
+
+
+def test_one_large_channel_does_not_drown_the_others(monkeypatch):
+    weight, x = drawn(20, 64), drawn(50, 64, seed=1)
+    weight[:, 7], x[:, 7] = 0, 60
+    rotated = error(Product(weight, None)(x), x @ weight.T)
+    monkeypatch.setattr(_int8, "MIXED_CHANNELS", 1)
+    assert rotated < 0.7 * error(Product(weight, None)(x), x @ weight.T)
+
+
+def test_the_zeros_of_a_gelu_stay_zero():
+    weight, x = drawn(20, 3072).abs(), torch.zeros(4, 3072)
+    x[:, 0], x[:, 1] = torch.tensor([1.0, 3, 7, 20]), -0.17
+    assert error(Product(weight, None, LOW)(x), x @ weight.T) < 0.05
+
+
+@pytest.mark.parametrize("value", [torch.nan, torch.inf, -torch.inf])
+def test_a_token_that_is_not_finite_gives_no_finite_output(value):
+    x = drawn(2, 64)
+    x[0, 3] = value
+    assert Product(drawn(8, 64), None, LOW)(x).isfinite().tolist() == [[False] * 8, [True] * 8]
+
+
+@torch.no_grad()
+def test_a_tower_of_timm_has_no_product_in_fp32_left_in_its_blocks():
+    with torch.random.fork_rng():
+        torch.manual_seed(0)
+        tower = VisionTransformer(embed_dim=64, depth=2, num_heads=2, num_classes=0, act_layer="gelu").eval()
+    exact, copy = tower(PIXELS[:1]), quantised(tower.requires_grad_(False))
+    assert 0 < error(found := copy(PIXELS[:1]), exact) < 0.03
+    assert torch.equal(tower(PIXELS[:1]), exact)
+    for layer in filter(lambda layer: isinstance(layer, nn.Linear), tower.blocks.modules()):
+        layer.weight.zero_()
+    assert torch.equal(copy(PIXELS[:1]), found)
+
+
+@pytest.mark.parametrize("vision", ["B/32", "three heads", "B/16"])
+def test_a_feature_is_near_fp32_and_has_the_same_bits_in_any_batch_and_with_any_threads(tmp_path, vision):
+    def encoded(pixels, threads, precision="int8"):
+        before = torch.get_num_threads()
+        torch.set_num_threads(threads)
+        try:
+            return WithStatistics(clip(tmp_path, vision, precision)).encode_images(pixels)
+        finally:
+            torch.set_num_threads(before)
+
+    found = encoded(PIXELS, 1)
+    assert 0 < error(found, encoded(PIXELS, 1, "fp32")) < 0.03
+    assert torch.equal(encoded(PIXELS[3:], 1), found[3:])
+    assert torch.equal(encoded(PIXELS.flip(0), 3), found.flip(0))
+
+
+def test_int8_has_a_cache_of_its_own_and_fits_a_run_in_fp32(tmp_path):
+    paths = sorted(paint(tmp_path / "images", domains=["noisy"], per_class=1).rglob("*.png"))
+    ours, auto = (Features(clip(tmp_path, precision=name), tmp_path / "cache") for name in ("int8", "auto"))
+    assert (ours.backbone.image_variant, auto.backbone.image_variant) == ("int8", "")
+    assert [features.images(paths).encodes for features in (auto, ours, auto, ours)] == [len(paths)] * 2 + [0, 0]
+    assert sorted(kept.variant for kept in read_cache(tmp_path / "cache").features) == ["", "int8"]
+    assert ours.backbone.fingerprint == auto.backbone.fingerprint
+    assert torch.equal(ours.backbone.encode_texts(["boat"]), auto.backbone.encode_texts(["boat"]))
+    assert torch.equal(ours.backbone.image_tower()(PIXELS), auto.backbone.image_tower()(PIXELS))
+
+
+def test_a_processor_with_bf16_uses_that(tmp_path, monkeypatch):
+    monkeypatch.setattr(device, "has_fast_bf16", lambda _: True)
+    ours, auto = (clip(tmp_path, precision=name) for name in ("int8", "auto"))
+    assert ours.image_variant == "bf16"
+    assert torch.equal(ours.encode_images(PIXELS[:1]), auto.encode_images(PIXELS[:1]))
+
+
+def _without_avx2(monkeypatch):
+    monkeypatch.setattr(torch.backends.cpu, "get_cpu_capability", lambda: "DEFAULT")
+
+
+def _without_operations(monkeypatch):
+    monkeypatch.setattr(torch.ops, "onednn", object())
+
+
+def _with_wrong_sums(monkeypatch):
+    exact = Kernel.__call__
+    monkeypatch.setattr(Kernel, "__call__", lambda self, inputs: exact(self, inputs) - 1)
+
+
+@pytest.mark.parametrize(
+    ("vision", "machine", "reason"),
+    [
+        ("ResNet", lambda _: None, "only for the vision transformers"),
+        ("B/32", _without_avx2, "needs a processor with AVX2"),
+        ("B/16", _without_operations, "no working kernels"),
+        ("B/16", _with_wrong_sums, "no working kernels"),
+    ],
+)
+def test_without_kernels_fp32_takes_over_and_says_so_once(tmp_path: Path, monkeypatch, vision, machine, reason):
+    monkeypatch.setattr(_int8, "_has_exact_kernels", _int8._has_exact_kernels.__wrapped__)
+    machine(monkeypatch)
+    backbone = clip(tmp_path, vision, "int8")
+    with capture_logs() as lines:
+        found = backbone.encode_images(PIXELS[:1])
+        assert backbone.image_variant == ""
+    assert torch.equal(found, clip(tmp_path, vision).encode_images(PIXELS[:1]))
+    (line,) = lines
+    assert line["event"] == "images are encoded in fp32" and reason in line["reason"]
