@@ -178,8 +178,11 @@ ON_SETS: dict[str, Callable[[Sequence[Path]], Iterator[Cell]]] = {
 
 @cache
 def _proposed(folder: Path) -> Changes:
-    """With the split 60/20/20, which all methods and baselines share."""
-    return quorate.init(folder, verbose=False) | {"use_all_labels": False}
+    """With the split 60/20/20 and without int8, so that all methods and baselines share images and features."""
+    proposed = quorate.init(folder, verbose=False) | {"use_all_labels": False}
+    if params := proposed["model"]["backbone"].get("params"):
+        params["precision"] = "auto"
+    return proposed
 
 
 def _on_embedding(folder: Path) -> Changes:

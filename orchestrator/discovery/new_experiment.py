@@ -41,7 +41,7 @@ __all__ = ["SIMULATED_OWNERS", "Proposal", "propose", "propose_site", "run_name"
 __all__ += ["COLOURS", "DARK", "FLAT", "ICON_SIDE", "MOSTLY", "MOST_NAMES", "SAMPLE", "THUMBNAIL"]  # offered by 0.4
 
 PHOTOS = PUBLISHED
-PARAMS = "{precision: auto, reduced_decoding: true}"
+PARAMS = "{precision: int8, reduced_decoding: true}"
 """Those of a published backbone, in new experiments and for `review`."""
 AUTO_PRECISION = f"{{name: {PHOTOS}, params: {PARAMS}}}"
 DOWNLOAD = "the first run downloads it (816 MB)"

@@ -14,6 +14,10 @@ NO_FLAG = (
     "It has no flag for unfamiliar images. It gives any image one of its classes, also a blank one, and often with a "
     "high probability."
 )
+IN_FLOAT32 = (
+    "`load.py` and ONNX compute in float32, while Quorate encodes images in int8 or bf16 where that is faster. For a "
+    "few images near the border between two classes, their answers differ."
+)
 ONLY_AT_HOME = (
     "All figures of this card hold for images like those of the owners that trained. At a new site, with a new camera "
     "or with another mix of classes, measure again: `quorate evaluate MODEL IMAGES`."
@@ -30,7 +34,9 @@ def section(facts: AdapterFacts, rate_of_run: float | None = None, *, is_of_site
         return
     doubt = facts.doubt or Doubt()
     flag = NO_FLAG if doubt.unfamiliar_from is None else HAS_FLAG
-    points = (_probabilities(facts), flag, _promise(doubt, "this site's owners" if is_of_site else "all owners"))
+    points = [_probabilities(facts), flag, _promise(doubt, "this site's owners" if is_of_site else "all owners")]
+    if facts.backbone.params.get("precision") == "int8":
+        points.append(IN_FLOAT32)
     yield "## Limits of this model"
     yield "\n".join(f"- {point}" for point in points)
     if rate_of_run and rate_of_run != doubt.error_rate:

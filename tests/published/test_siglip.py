@@ -21,12 +21,14 @@ import quorate
 from quorate.orchestrator.api.functions import read
 from quorate.orchestrator.discovery.new_experiment import DOWNLOAD
 from quorate.orchestrator.experiment.loader import plan
+from quorate.orchestrator.export._card_limits import IN_FLOAT32
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Setting
 from quorate.schemas.messages import ALL
 from quorate.workers.class_texts import PUBLISHED
 from quorate.workers.data.features import Features
 from quorate.workers.data.shapes import generator
+from quorate.workers.models._inner_blocks import WithStatistics
 from quorate.workers.models._recommended import REVISION
 from quorate.workers.models.open_clip import OpenClip
 from quorate.workers.setting import agree
@@ -111,6 +113,16 @@ def error_of_autocast(siglip: OpenClip, exact: torch.Tensor) -> float:
         return float((siglip.image_tower()(siglip.preprocess(image)[None]).float() - exact).norm())
 
 
+def test_int8_is_near_fp32_and_does_not_depend_on_the_batch(siglip: OpenClip) -> None:
+    int8 = OpenClip(OpenClip.Params(repo=PUBLISHED, precision="int8"))
+    if not int8.image_variant:
+        pytest.skip("int8 needs a processor with AVX2")
+    pixels = torch.stack([siglip.preprocess(Image.open(file).convert("RGB")) for file in NEW])
+    rounded, exact = (WithStatistics(clip).encode_images(pixels).view(2, 7, -1) for clip in (int8, siglip))
+    assert 0.995 < torch.cosine_similarity(rounded, exact, dim=2).min() < 1
+    assert torch.equal(int8.encode_images(pixels[1:]), rounded[1:, 0])
+
+
 def test_the_fingerprint_stays_and_init_knows_the_size(siglip: OpenClip) -> None:
     assert siglip.fingerprint == "3d1dfb91d026ae3f78a18978a1318609449a4db4d6e950cfc0a95e30b6f2385f"
     files = [file for file in siglip.checkpoint.weights.parent.iterdir() if file.suffix != ".bin"]
@@ -125,10 +137,15 @@ def test_what_init_writes_trains_and_predicts(result: quorate.Result) -> None:
 def test_load_py_and_onnx_predict_the_same(
     result: quorate.Result, siglip: OpenClip, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    exported, expected = result.export("exported", onnx=True), result.predict_proba(NEW[0])
+    exported = result.export("exported", onnx=True)
+    pixels = result.model.preprocess(Path(NEW[0]).read_bytes())[None]
+    with torch.no_grad():  # the run was in int8, and an export computes in fp32
+        expected = result.model.adapter(features := WithStatistics(siglip).encode_images(pixels))
+    np.testing.assert_allclose(result.predict_proba(NEW[0]), expected, atol=0.05)
+    assert IN_FLOAT32 in (exported / "README.md").read_text()
     assert json.loads((exported / "config.json").read_text())["backbone"]["params"] == {
         "repo": f"{PUBLISHED}@{REVISION}",
-        "precision": "auto",
+        "precision": "int8",
         "reduced_decoding": True,
     }
     assert torch.equal(open_clip.get_tokenizer("local-dir:exported/backbone")(TEXTS), siglip._tokenizer(TEXTS))
@@ -136,8 +153,7 @@ def test_load_py_and_onnx_predict_the_same(
     monkeypatch.syspath_prepend(exported)
     program = runpy.run_path(str(exported / "load.py"))
     np.testing.assert_allclose([program["probabilities"]], expected, atol=1e-3)
-    pixels = result.model.preprocess(Path(NEW[0]).read_bytes())[None]
-    torch.testing.assert_close(program["clip"].encode_image(pixels), siglip.encode_images(pixels), atol=1e-4, rtol=0)
+    torch.testing.assert_close(program["clip"].encode_image(pixels), features[:, : siglip.dim], atol=1e-4, rtol=0)
     session = onnxruntime.InferenceSession(exported / "model.onnx")
     (found,) = session.run(["probabilities"], {"images": pixels.numpy()})
     np.testing.assert_allclose(found, expected, atol=5e-3)

@@ -35,7 +35,7 @@ def test_each_domain_is_an_owner_and_the_file_runs(folder: Path) -> None:
     assert "wrote my-images.yaml: 3 owners, 3 classes\n" in said and "\nnext: quorate check my-images.yaml" in said
     assert "backbone google/siglip-base-patch16-224: the first run downloads it (816 MB)" in said
     text = Path("my-images.yaml").read_text()
-    params = "{precision: auto, reduced_decoding: true}"
+    params = "{precision: int8, reduced_decoding: true}"
     assert re.search(r"backbone: {name: google/siglip-base-patch16-224@[0-9a-f]{40}, params: " + params + "}\n", text)
     assert "# 3 classes: amber, blue, green\n" in text and "# 3 owners: flat-0, noisy-0, striped-0 (" in text
     result = quorate.run(

@@ -101,7 +101,7 @@ def test_a_feature_is_near_fp32_and_has_the_same_bits_in_any_batch_and_with_any_
 
     found = encoded(PIXELS, 1)
     assert 0 < error(found, encoded(PIXELS, 1, "fp32")) < 0.03
-    assert torch.equal(encoded(PIXELS[3:], 1), found[3:])
+    assert torch.equal(clip(tmp_path, vision, "int8").encode_images(PIXELS[3:]), found[3:, :16])  # the embedding
     assert torch.equal(encoded(PIXELS.flip(0), 3), found.flip(0))
 
 

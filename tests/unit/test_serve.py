@@ -88,16 +88,17 @@ def test_every_format_gets_the_answer_of_predict_as_a_body_and_as_a_form(client,
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("model", ["inner blocks", "inner blocks in bf16", "lora"])
+@pytest.mark.parametrize("model", ["inner blocks", "inner blocks in bf16", "inner blocks in int8", "lora"])
 def test_answers_have_the_bits_of_predict_also_when_requests_share_a_batch(model, mini, tmp_path, monkeypatch):
-    monkeypatch.setattr("quorate.workers.device.has_fast_bf16", lambda _: True)
+    variant = model.partition(" in ")[2]
+    monkeypatch.setattr("quorate.workers.device.has_fast_bf16", lambda _: variant != "int8")
     params = {"model": "mini", "weights": str(mini), "quick_gelu": False}
-    backbone = {"name": "open_clip", "params": params | {"precision": "auto" if "bf16" in model else "fp32"}}
+    backbone = {"name": "open_clip", "params": params | {"precision": "int8" if variant else "fp32"}}
     method = {"name": "fedavg", "params": {"adapter": "lora", "lr": 0.01}} if model == "lora" else {"name": "logistic"}
     run = trained(tmp_path, method=method, model={"backbone": backbone, "inner_blocks": model != "lora"})
     files = [path.read_bytes() for path in sorted((tmp_path / "images/flat").glob("*/000.png"))] + [file_of("jpeg")]
     classifier = opened(run)
-    assert classifier.features.backbone.image_variant == ("bf16" if "bf16" in model else "")
+    assert classifier.features.backbone.image_variant == variant
     assert classifier.facts.inner_blocks == classifier.module.cached == (model != "lora")
     with served(classifier) as client, ThreadPoolExecutor(4) as pool:
         answers = list(pool.map(lambda data: client.post("/predict", content=data).json(), files))
