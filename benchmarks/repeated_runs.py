@@ -25,13 +25,12 @@ from quorate.infra.local.child_process import start, wait_for
 BACKBONE = "google/siglip-base-patch16-224@7fd15f0689c79d79e38b1c2e2e2370a7bf2761ed"
 EXPERIMENT = {
     "name": "repeated",
-    "model": {"backbone": {"name": BACKBONE, "params": {"precision": "auto"}}, "inner_blocks": True},
     "method": "logistic",
     "use_all_labels": True,
     "rounds": {"versions": 2},
     "evaluate": {"personal": True},
 }
-"""What `quorate init` writes, with two versions in place of twenty."""
+"""The method that `quorate init` writes, with two versions in place of twenty."""
 
 NEW_IMAGES = 2
 
@@ -69,14 +68,15 @@ def megabytes(pid: int, field: str) -> int:
     return next(int(line.split()[1]) for line in lines if line.startswith(field)) * 1024 // 10**6
 
 
-def measure(worker: Worker, runs: int, limit_mb: int) -> list[int]:
+def measure(worker: Worker, precision: str, runs: int, limit_mb: int) -> list[int]:
     """Print and return the memory after each run. Stops early above the limit."""
     (data, pid), found = worker, list[int]()
+    model = {"backbone": {"name": BACKBONE, "params": {"precision": precision}}, "inner_blocks": True}
     folder = min(path for path in Path("images").glob("*/*") if path.is_dir())
     for run in range(1, runs + 1):
         for number in range(NEW_IMAGES):
             Image.frombytes("RGB", (8, 8), random.randbytes(192)).save(folder / f"new-{number}.png")
-        quorate.run(EXPERIMENT | data, verbose=False)
+        quorate.run(EXPERIMENT | data | {"model": model}, verbose=False)
         found.append(megabytes(pid, "VmRSS"))
         print(f"run {run}: {found[-1]:,} MB, peak {megabytes(pid, 'VmHWM'):,} MB", flush=True)
         if found[-1] > limit_mb:
@@ -89,6 +89,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("where", choices=["python", "site"])
     parser.add_argument("images", type=Path)
+    parser.add_argument("--precision", default="auto")
     parser.add_argument("--runs", type=int, default=20)
     parser.add_argument("--limit-mb", type=int, default=10_000, help="stop when the process has more")
     given = parser.parse_args()
@@ -96,7 +97,7 @@ def main() -> None:
     with tempfile.TemporaryDirectory(prefix="quorate-bench-") as folder:
         shutil.copytree(given.images, Path(folder) / "images")
         with chdir(folder), in_python() if given.where == "python" else at_a_site() as worker:
-            found = measure(worker, given.runs, given.limit_mb)
+            found = measure(worker, given.precision, given.runs, given.limit_mb)
     ratio = found[-1] / found[:2][-1]
     print(f"run {len(found)} ends with {ratio:.2f} times the memory of the second")
     sys.exit(ratio > 1.3)
