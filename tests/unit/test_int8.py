@@ -66,7 +66,7 @@ def test_one_large_channel_does_not_drown_the_others(monkeypatch):
 def test_the_zeros_of_a_gelu_stay_zero():
     weight, x = drawn(20, 3072).abs(), torch.zeros(4, 3072)
     x[:, 0], x[:, 1] = torch.tensor([1.0, 3, 7, 20]), -0.17
-    assert error(Product(weight, None, LOW)(x), x @ weight.T) < 0.05
+    assert error(Product(weight, None, LOW)(x.clone()), x @ weight.T) < 0.05
 
 
 @pytest.mark.parametrize("value", [torch.nan, torch.inf, -torch.inf])

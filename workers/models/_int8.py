@@ -34,6 +34,9 @@ AFTER_GELU = (".mlp.fc2", ".mlp.c_proj")
 SMALLEST_STEP = 1e-20
 """For a token or an output whose numbers are all zero."""
 
+USUAL_TOKENS = 196
+"""The weights are arranged for so many. Any other number gives the same results."""
+
 _CONVOLUTION = ([1, 1], [0, 0], [1, 1], 1)
 """Stride, padding, dilation and groups. On AVX2, oneDNN's 1 x 1 convolution is faster than its matrix product, which
 arranges the weights again in every call."""
@@ -77,12 +80,18 @@ def quantised(tower: nn.Module) -> nn.Module:
         elif type(layer) is nn.MultiheadAttention:
             parts[name] = SelfAttention(layer)
         elif type(layer) is nn.GELU:
-            parts[name] = nn.GELU()  # three times as fast as that with tanh, from which it differs by at most 0.0005
+            parts[name] = with_forward(layer, nn.GELU, _gelu)
     return replaced(tower, parts)
 
 
 def _linear(product: "Product", _: nn.Linear, x: torch.Tensor) -> torch.Tensor:
     return product(x)
+
+
+def _gelu(_: nn.GELU, x: torch.Tensor) -> torch.Tensor:
+    """In place, and with erf: that is three times as fast as with tanh, from which it differs by at most 0.0005."""
+    found: torch.Tensor = torch.ops.aten.gelu_.default(x)
+    return found
 
 
 class SelfAttention(nn.Module):
@@ -102,7 +111,10 @@ class SelfAttention(nn.Module):
 
 
 class Product:
-    """A linear layer in int8, from float32 (..., K) to float32 (..., N). zero: MIDDLE or LOW."""
+    """A linear layer in int8, from float32 (..., K) to float32 (..., N).
+
+    zero: MIDDLE, or LOW. With LOW it overwrites its input, which is the largest tensor of a block.
+    """
 
     def __init__(self, weight: torch.Tensor, bias: torch.Tensor | None, zero: int = MIDDLE) -> None:
         self._zero, self._bias = zero, weight.new_zeros(len(weight)) if bias is None else bias
@@ -113,9 +125,9 @@ class Product:
 
     def __call__(self, tokens: torch.Tensor) -> torch.Tensor:
         x = self._rotated(tokens)
-        steps = self._steps(x.numpy())
+        steps = self._steps(x)
         with np.errstate(invalid="ignore"):  # the step of a token that is not finite makes its outputs so
-            inputs = torch.addcdiv(self._offsets, x, steps).numpy().astype(np.uint8)  # four times as fast as torch
+            inputs = torch.addcdiv(self._offsets, x, steps, out=x).numpy().astype(np.uint8)  # faster than torch's cast
         y = self._kernel(inputs)
         return torch.addcmul(self._bias, y, steps, out=y)
 
@@ -124,9 +136,9 @@ class Product:
             return x
         return torch.mm(x.reshape(-1, self._rotation.shape[0]), self._rotation).view(x.shape)
 
-    def _steps(self, x: NDArray[np.float32]) -> torch.Tensor:
+    def _steps(self, x: torch.Tensor) -> torch.Tensor:
         """For each token the finest step with which it fits into a byte, (..., 1)."""
-        up, down = x.max(axis=-1) / (255 - self._zero), x.min(axis=-1) / -self._zero
+        up, down = x.amax(dim=-1).numpy() / (255 - self._zero), x.amin(dim=-1).numpy() / -self._zero
         return torch.from_numpy(np.maximum(np.maximum(up, down), SMALLEST_STEP)[..., None])
 
 
@@ -134,8 +146,8 @@ class Kernel:
     """oneDNN's product of bytes (..., K) with whole weights (N, K), times `steps` (N,) plus `bias` (N,), in float32."""
 
     def __init__(self, whole: torch.Tensor, steps: torch.Tensor, bias: torch.Tensor) -> None:
-        filters = whole.to(torch.int8)[:, :, None, None]
-        packed = torch.ops.onednn.qconv_prepack(filters, steps, 1.0, 0, *_CONVOLUTION, None)
+        filters, shape = whole.to(torch.int8)[:, :, None, None], [1, whole.shape[1], 1, USUAL_TOKENS]
+        packed = torch.ops.onednn.qconv_prepack(filters, steps, 1.0, 0, *_CONVOLUTION, shape)
         self._weights = (packed, steps, torch.zeros_like(steps, dtype=torch.int64), bias)
 
     def __call__(self, inputs: NDArray[np.uint8]) -> torch.Tensor:
