@@ -1,4 +1,4 @@
-"""Lets a program of ours load torch, and end, a second sooner."""
+"""Lets a program of ours that uses torch start and exit about a second sooner."""
 
 import gc
 import sys

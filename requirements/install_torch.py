@@ -7,7 +7,7 @@ PIP is `uv pip` or a command that runs pip for this Python. CHOICE is one of the
     cuda    torch.txt: the package index's build, which on Linux brings the GPU libraries
     cpu     torch-cpu.txt
     auto    cuda if there is an NVIDIA driver, if it is installed already, or if cpu fails; otherwise cpu
-    a URL   the pinned versions from that index
+    a URL   the pinned versions from that index; they stay if they are there and the variable LAST_TORCH is that URL
 """
 
 import ctypes
@@ -25,7 +25,7 @@ from pathlib import Path
 CUDA, CPU = Path(__file__).with_name("torch.txt"), Path(__file__).with_name("torch-cpu.txt")
 TORCH = ("torch", "torchvision")
 ANSWER_S = 5.0
-"""How long `auto` waits for the first answer of the index. An installer's own limit holds for each address anew."""
+"""How long `auto` waits for the first answer of the index. An installer's timeout applies to each address."""
 
 IMPATIENT = {
     **dict.fromkeys(("PIP_TIMEOUT", "PIP_DEFAULT_TIMEOUT", "UV_HTTP_TIMEOUT"), "10"),
@@ -118,11 +118,12 @@ def install_cuda(pip: list[str], replaces: str) -> None:
 
 
 def install_other(pip: list[str], file: Path, *options: str, is_trial: bool = False) -> None:
-    """Install from the index that the file names. A build that cannot be imported is removed again."""
+    """Install from the index that the file names. After a trial, a build that cannot be imported is removed again."""
     run(pip, "install", "--no-deps", *options, "-r", str(file), index=index_of(file), is_trial=is_trial)
     test = [sys.executable, "-c", f"import {', '.join(TORCH)}"]
     if (done := subprocess.run(test, capture_output=True, text=True, check=False)).returncode:
-        remove(pip, list(TORCH))
+        if is_trial:  # a chosen build stays, because it may only lack libraries that the user can add
+            remove(pip, list(TORCH))
         raise NotInstalled(f"it cannot be imported: {summary(done.stderr) or f'status {done.returncode}'}")
     if installed("torch").endswith("+cpu"):
         remove(pip, [name for name in pins(CUDA) if name not in TORCH])
@@ -133,7 +134,7 @@ def install_from_index(pip: list[str], index: str) -> None:
     with tempfile.TemporaryDirectory() as folder:
         file = Path(folder, "torch.txt")  # in a file, the index also replaces pip's extra indexes
         file.write_text(f"--index-url {index}\n" + "".join(f"{name}=={pins(CUDA)[name]}\n" for name in TORCH))
-        install_other(pip, file, "--force-reinstall")
+        install_other(pip, file, *([] if os.environ.get("LAST_TORCH") == index else ["--force-reinstall"]))
 
 
 def try_cpu(pip: list[str]) -> bool:
@@ -167,7 +168,10 @@ def install(choice: str, pip: list[str]) -> None:
 def main(choice: str, *pip: str) -> int:
     """Install, and return the exit status."""
     if not re.fullmatch(r"auto|cpu|cuda|.*[/:].*", choice):
-        print(f"unknown torch '{choice}': TORCH_BUILD is auto, cpu or cuda, and TORCH_INDEX a URL", file=sys.stderr)
+        print(
+            f"unknown build of torch '{choice}': TORCH_BUILD is auto, cpu or cuda, and TORCH_INDEX a URL",
+            file=sys.stderr,
+        )
         return 2
     try:
         install(choice, list(pip))

@@ -57,7 +57,8 @@ def ours(clip: OpenClip, folder: Path, paths: Sequence[Path]) -> Array:
 def onnx_runtimes(model: Path) -> Iterator[tuple[str, Runtime]]:
     """Its two schemes that need no calibration. The weights of the first have 7 bits, so that AVX2 cannot saturate."""
     quantization, dynamic = import_module("onnxruntime.quantization"), model.with_name("dynamic.onnx")
-    quantization.quantize_dynamic(model, dynamic, ["MatMul", "Gemm"], per_channel=True, reduce_range=True)
+    import_module("onnxruntime.quantization.shape_inference").quant_pre_process(model, dynamic)
+    quantization.quantize_dynamic(dynamic, dynamic, ["MatMul", "Gemm"], per_channel=True, reduce_range=True)
     yield "ONNX Runtime, a range for each image", onnx_runtime(dynamic, "")
     nbits, blocks = import_module("onnxruntime.quantization.matmul_nbits_quantizer"), model.with_name("blocks.onnx")
     scheme = nbits.DefaultWeightOnlyQuantConfig(block_size=128, is_symmetric=True, accuracy_level=4, bits=8)
@@ -68,7 +69,7 @@ def onnx_runtimes(model: Path) -> Iterator[tuple[str, Runtime]]:
 
 
 def openvino_runtimes(model: Path, calibrating: Sequence[Array]) -> Iterator[tuple[str, Runtime]]:
-    """NNCF's calibration for transformers, with SmoothQuant; and weights in int8 with dynamic ranges."""
+    """fp32 as a control; NNCF's calibration with SmoothQuant; and weights in int8 with dynamic ranges."""
     nncf, core = import_module("nncf"), import_module("openvino").Core()
 
     def compiled(quantised: Any) -> Runtime:
@@ -76,6 +77,7 @@ def openvino_runtimes(model: Path, calibrating: Sequence[Array]) -> Iterator[tup
         run = core.compile_model(quantised, "CPU", config)
         return lambda x: np.asarray(run(x)[0])
 
+    yield "OpenVINO in fp32", compiled(core.read_model(model))
     safe = nncf.AdvancedQuantizationParameters(overflow_fix=nncf.OverflowFix.ENABLE)
     options = {"model_type": nncf.ModelType.TRANSFORMER, "subset_size": len(calibrating), "advanced_parameters": safe}
     yield "OpenVINO, calibrated", compiled(nncf.quantize(core.read_model(model), nncf.Dataset(calibrating), **options))
@@ -92,6 +94,9 @@ def peers(clip: OpenClip, folder: Path, others: Sequence[Path]) -> dict[str, Enc
         return np.concatenate([runtime(pixels(path)) for path in paths])
 
     model, tower = folder / "tower.onnx", _export.ImageEncoder(clip, inner_blocks(clip).numbers).eval()
+    for layer in tower.modules():
+        if isinstance(layer, torch.nn.GELU):
+            layer.approximate = "none"  # as in Quorate's int8
     torch.onnx.export(tower, (torch.from_numpy(pixels(others[0])),), model, input_names=["x"], verbose=False)
     runtimes = dict(onnx_runtimes(model))
     if find_spec("openvino") and find_spec("nncf"):
@@ -139,7 +144,7 @@ def summary() -> str:
          f"{100 * row.errors[name]:.0f} %" if name in row.errors else ""]
         for name, seconds in row.seconds.items()
     ]  # fmt: skip
-    return table(["way", "seconds per image", "time beside Quorate", "error"], cells)
+    return table(["way", "seconds per image", "time relative to Quorate", "error"], cells)
 
 
 @click.command(help=__doc__)

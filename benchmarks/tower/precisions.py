@@ -2,7 +2,7 @@
 
 Each fifth of a shuffle is kept outside of the run in turn. The runs of a fold differ only in their features, and each
 model answers for the features of every precision. It needs a processor without bf16, and continues after an
-interruption. The figures go to benchmarks/results/tower/precisions.json.
+interruption; delete its file to measure again. The figures go to benchmarks/results/tower/precisions.json.
 """
 
 import json
@@ -188,6 +188,8 @@ def summary() -> list[str]:
 @click.argument("sets", nargs=-1, required=True, type=IMAGES)
 @click.option("--bf16", multiple=True, metavar="NAME", help="Also simulate bf16 for the set of this name.")
 def main(sets: tuple[Path, ...], bf16: tuple[str, ...]) -> None:
+    if len(sets) < 2:
+        raise click.UsageError("name two or more sets: each serves as the unfamiliar images of the others")
     logs.setup("error")
     stored = json.loads(FILE.read_text(encoding="utf-8")) if FILE.exists() else {}
     for images in sets:

@@ -99,12 +99,10 @@ def run(
     path = _path(experiment)
     print_starting(path, changes, quiet=not verbose)
     from quorate.orchestrator.api import launcher  # noqa: PLC0415
-    from quorate.workers.execution.freed_memory import leftovers  # noqa: PLC0415
     from quorate.workers.standard_settings import standard_settings  # noqa: PLC0415
 
-    with standard_settings(), ExitStack() as afterwards:
+    with standard_settings():
         changed = read(experiment, name, changes)
-        afterwards.callback(leftovers.release)
         report, folder = launcher.launch(changed, name=name, quiet=not verbose, verbose=verbose == 2, callback=callback)
     if report.status != "finished":
         kinds = {kind.code: kind for kind in (QuorumError, AggregationError)}

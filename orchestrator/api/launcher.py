@@ -37,6 +37,7 @@ from quorate.schemas.experiment import Experiment
 from quorate.schemas.report import Report
 from quorate.schemas.run_records import Event
 from quorate.workers.data import encoding_progress
+from quorate.workers.execution.freed_memory import leftovers
 from quorate.workers.execution.worker import Worker
 
 RESUME_WAIT_S = 60.0
@@ -54,6 +55,7 @@ class Interrupted(KeyboardInterrupt):
         self.run = run
 
 
+@leftovers.released()
 def launch(
     experiment: Experiment | None,
     *,

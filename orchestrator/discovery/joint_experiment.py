@@ -18,6 +18,9 @@ MASKS_FROM = 3
 VERSIONS, VERSIONS_WITH_FOLDS = 20, 12
 """A round with folds sends six times as much, and later rounds add little (docs/cross-validation.md)."""
 
+OTHER_PARAMS = "{precision: auto, reduced_decoding: true}"
+"""Of another backbone than SigLIP, whose accuracy in int8 is not known."""
+
 TEXT = """\
 # `quorate check` shows all other settings with their defaults.
 name: {name}
@@ -56,5 +59,6 @@ def joint_experiment(
 def _model_text(backbone: str) -> str:
     if "/" not in backbone:
         return f"  backbone: {backbone}"
-    chosen = f"{{name: {json.dumps(pinned(backbone))}, params: {new_experiment.PARAMS}}}"
+    params = new_experiment.PARAMS if backbone.partition("@")[0] == SIGLIP else OTHER_PARAMS
+    chosen = f"{{name: {json.dumps(pinned(backbone))}, params: {params}}}"
     return f"  backbone: {chosen}{new_experiment._INNER_BLOCKS}"

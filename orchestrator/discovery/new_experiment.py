@@ -42,7 +42,7 @@ __all__ += ["COLOURS", "DARK", "FLAT", "ICON_SIDE", "MOSTLY", "MOST_NAMES", "SAM
 
 PHOTOS = PUBLISHED
 PARAMS = "{precision: int8, reduced_decoding: true}"
-"""Those of a published backbone, in new experiments and for `review`."""
+"""Those of SigLIP, in new experiments and for `review`."""
 AUTO_PRECISION = f"{{name: {PHOTOS}, params: {PARAMS}}}"
 DOWNLOAD = "the first run downloads it (816 MB)"
 TEXT = """\

@@ -31,8 +31,14 @@ PAUSE_S, LONGEST_PAUSE_S = 5.0, 30.0
 UNKNOWN_PRECISION = "open_clip: precision: Input should be 'fp32', 'bf16' or 'fp16'"
 """What workers before 0.7 say of the experiment that `quorate init` writes."""
 
-UNKNOWN_INT8 = "open_clip: precision: Input should be 'fp32', 'bf16', 'fp16' or 'auto'"
-"""What workers before 0.11 say of it."""
+CURES_OF_OLD_WORKERS = {
+    UNKNOWN_PRECISION: "set model.backbone.params.precision: fp32",
+    "open_clip: precision: Input should be 'fp32', 'bf16', 'fp16' or 'auto'": (
+        "set model.backbone.params.precision: auto"
+    ),
+    "open_clip: unknown key 'reduced_decoding'": "set model.backbone.params: {precision: auto}",
+}
+"""What older workers say of a backbone's newer parameters, and how the experiment can do without them."""
 
 OTHER_VERSION = "the run uses "
 """How the message of a worker begins that does not know a key of the experiment."""
@@ -137,10 +143,9 @@ def is_refusal(failure: TaskFailure, site: str) -> bool:
 
 def refusal(message: str) -> str:
     """Why a worker cannot take part. A worker of an older version only names the setting that it does not know."""
-    for words, known in ((UNKNOWN_PRECISION, "fp32"), (UNKNOWN_INT8, "auto")):
+    for words, cure in CURES_OF_OLD_WORKERS.items():
         if message.startswith(words):
-            cure = f"upgrade it, or set model.backbone.params.precision: {known}"
-            return f"its worker is too old for this precision: {cure}"
+            return f"its worker is too old for the backbone's parameters: upgrade it, or {cure}"
     if not message.startswith(("the setting is not understood: unknown key", "open_clip: unknown key")):
         return message
     run = f"Quorate {__version__}"

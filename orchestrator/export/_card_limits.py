@@ -15,8 +15,8 @@ NO_FLAG = (
     "high probability."
 )
 IN_FLOAT32 = (
-    "`load.py` and ONNX compute in float32, while Quorate encodes images in int8 or bf16 where that is faster. For a "
-    "few images near the border between two classes, their answers differ."
+    "`load.py` and ONNX compute in float32. Where Quorate encodes images in int8 or bf16, it gives another answer for "
+    "a few images near the border between two classes."
 )
 ONLY_AT_HOME = (
     "All figures of this card hold for images like those of the owners that trained. At a new site, with a new camera "
@@ -35,7 +35,7 @@ def section(facts: AdapterFacts, rate_of_run: float | None = None, *, is_of_site
     doubt = facts.doubt or Doubt()
     flag = NO_FLAG if doubt.unfamiliar_from is None else HAS_FLAG
     points = [_probabilities(facts), flag, _promise(doubt, "this site's owners" if is_of_site else "all owners")]
-    if facts.backbone.params.get("precision") == "int8":
+    if facts.backbone.params.get("precision") in ("auto", "int8"):
         points.append(IN_FLOAT32)
     yield "## Limits of this model"
     yield "\n".join(f"- {point}" for point in points)

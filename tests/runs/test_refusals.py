@@ -81,7 +81,9 @@ def test_a_worker_that_does_not_know_the_precision_is_told_apart_with_its_cure(i
 
 
 def test_a_worker_that_does_not_know_a_parameter_of_the_backbone_is_called_older():
-    assert "of an older version" in refusal("open_clip: unknown key 'reduced_decoding'; known: model, pretrained")
+    assert "of an older version" in refusal("open_clip: unknown key 'later'; known: model, pretrained")
+    cure = "upgrade it, or set model.backbone.params: {precision: auto}"
+    assert refusal("open_clip: unknown key 'reduced_decoding'; known: model, pretrained").endswith(cure)
 
 
 def test_a_resumed_run_asks_a_site_that_has_refused_versions_ago(images, tmp_path):

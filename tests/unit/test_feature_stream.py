@@ -4,6 +4,7 @@ import os
 import threading
 from contextlib import closing
 from itertools import cycle, islice
+from queue import SimpleQueue
 
 import pytest
 import torch
@@ -14,6 +15,7 @@ from quorate.schemas.errors import DataError
 from quorate.workers.data import features
 from quorate.workers.data.features import Features
 from quorate.workers.data.lazy_images import pixel_stream
+from quorate.workers.data.prefetch import prefetch
 from quorate.workers.inference._from_bytes import answers_to_pixels, pixels_of
 from quorate.workers.models import _block_statistics
 from quorate.workers.plugins import load
@@ -136,3 +138,34 @@ def test_a_server_on_a_gpu_computes_each_image_by_itself(tmp_path, batches):
         batches.clear()
         answers_to_pixels(model, [pixels_of(model, coloured(name)) for name in ("amber", "blue")])
     assert batches == [1, 1]
+
+
+def test_a_stream_keeps_the_number_of_threads_that_its_caller_sets_meanwhile():
+    before, stream = torch.get_num_threads(), prefetch(iter("abc"))
+    next(stream)
+    torch.set_num_threads(before + 1)
+    try:
+        stream.close()
+        assert torch.get_num_threads() == before + 1
+    finally:
+        torch.set_num_threads(before)
+
+
+def test_a_thread_that_the_stream_waits_for_can_close_it():
+    """As the garbage collector does, if it runs in a decoder and finds an abandoned stream."""
+    paused, closed = threading.Event(), threading.Event()
+
+    def decoder():
+        paused.wait()
+        stream.close()
+        closed.set()
+
+    def items():
+        yield "first"
+        threading.Thread(target=decoder).start()
+        waited.put(closed.wait(60))
+
+    stream, waited = prefetch(items()), SimpleQueue()
+    next(stream)
+    paused.set()
+    assert waited.get()

@@ -7,6 +7,7 @@ import pytest
 from quorate.infra.access.key_folder import KeyFolder
 from quorate.infra.sites.address import FILE, PublicAddress
 from quorate.orchestrator.cli import _init_for_sites
+from quorate.orchestrator.discovery.joint_experiment import joint_experiment
 from quorate.orchestrator.experiment.loader import plan, read_experiment
 from tests.support.site_federation import command
 from tests.support.toys import paint
@@ -96,3 +97,9 @@ def test_a_mistake_writes_nothing(keys, words, problem):
 def test_elsewhere_the_images_are_missing(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     assert "IMAGES is missing" in str(command("init").exception)
+
+
+@pytest.mark.parametrize(("backbone", "precision"), [(None, "int8"), ("some/clip@main", "auto")])
+def test_only_siglip_gets_int8_because_its_accuracy_is_known(backbone, precision):
+    _, experiment = joint_experiment("joint", ["north"], backbone, masks=False)
+    assert experiment.model.backbone.params["precision"] == precision

@@ -62,6 +62,7 @@ class Machine:
         self.set_cpu_index(f"{url}/cpu")
         venv.create(folder / ".venv", symlinks=True)
         (self.packages,) = folder.glob(".venv/lib/*/site-packages")
+        (self.packages / "keep").touch()  # pip removes a folder in which it leaves no file
         if PIP and PIP.origin:
             (self.packages / "pip").symlink_to(Path(PIP.origin).parent)
         (folder / "libcuda.so.1").touch()  # it cannot be loaded, and hides a real one
@@ -129,6 +130,8 @@ def test_make_takes_the_cpu_build_and_changes_it_when_asked(machine: Machine) ->
     assert machine.installed() == CUDA
     machine.make("install", f"TORCH_INDEX={machine.url}/cpu")
     assert machine.installed() == CPU
+    shutil.rmtree(machine.folder / "cpu")  # an update of the clone does not need that index again
+    assert "[2/3]" in machine.make("--always-make", "install") and machine.installed() == CPU
 
 
 @pytest.mark.slow
@@ -157,15 +160,16 @@ def test_a_missing_version_fails_if_it_was_chosen_and_otherwise_falls_back(machi
 
 
 @pytest.mark.slow
-def test_a_build_that_cannot_be_imported_does_not_stay(machine: Machine) -> None:
+def test_a_build_that_cannot_be_imported_stays_only_if_it_was_chosen(machine: Machine) -> None:
     publish(machine.folder / "cpu", "torch", CPU["torch"], "import unpinned")
     said = machine.make("install-cpu", status=2)
     assert "cannot be imported: ModuleNotFoundError: No module named 'unpinned'" in said
-    assert machine.installed() == {} and not (machine.folder / ".venv/.installed").exists()
+    assert machine.installed() == CPU and not (machine.folder / ".venv/.installed").exists()
+    assert "cannot be imported" in machine.make("install") and machine.installed() == CUDA
 
 
 def test_an_unknown_build_is_refused(machine: Machine) -> None:
-    assert "unknown torch 'gpu': TORCH_BUILD is auto, cpu or cuda" in machine.build_image("gpu", status=2)
+    assert "unknown build of torch 'gpu': TORCH_BUILD is auto, cpu or cuda" in machine.build_image("gpu", status=2)
 
 
 def test_an_index_that_never_answers_is_given_up(port: socket.socket, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -194,6 +198,6 @@ def test_only_services_with_a_gpu_build_the_cuda_image_and_it_has_its_own_tag(fi
     for service in yaml.safe_load(file.read_text())["services"].values():
         if service.get("deploy", {}).get("resources", {}).get("reservations", {}).get("devices"):
             assert service["build"]["args"]["TORCH_BUILD"] == "cuda"
-            assert service["image"] == "${QUORATE_IMAGE:-quorate:local}-cuda"
+            assert service["image"] == "${QUORATE_GPU_IMAGE:-${QUORATE_IMAGE:-quorate:local}-cuda}"
         elif "build" in service:
             assert service["build"]["args"]["TORCH_BUILD"] == "${TORCH_BUILD:-auto}"

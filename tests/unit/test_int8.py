@@ -1,5 +1,8 @@
 """`precision: int8`: its products, its towers, and the machines on which it is used."""
 
+import pickle
+from copy import deepcopy
+from functools import partial
 from pathlib import Path
 
 import numpy as np
@@ -8,13 +11,14 @@ import torch
 from structlog.testing import capture_logs
 from timm.models.vision_transformer import VisionTransformer
 from torch import nn
+from torch.utils._python_dispatch import TorchDispatchMode
 
 from quorate.orchestrator.cli.cache import read_cache
 from quorate.workers import device
 from quorate.workers.data.features import Features
 from quorate.workers.models import _int8
 from quorate.workers.models._inner_blocks import WithStatistics
-from quorate.workers.models._int8 import LOW, Kernel, Product, quantised
+from quorate.workers.models._int8 import LOW, MIDDLE, Kernel, Product, quantised
 from quorate.workers.tensors import generator
 from tests.support.narrow_clips import PIXELS, clip
 from tests.support.toys import paint
@@ -39,7 +43,7 @@ def error(found, exact):
 
 @pytest.mark.parametrize("weight", [torch.ones(8, 64), -torch.ones(8, 64), drawn(40, 96), drawn(5, 33).abs()])
 def test_no_sum_saturates_with_the_largest_inputs(weight):
-    whole, _ = _int8._whole_weights(weight)
+    whole, _ = _int8._integer_weights(weight)
     pairs = whole[:, :-1:2] + whole[:, 1::2]
     assert max(whole.abs().max(), pairs.abs().max()) in (127, 128)  # the range is used, and 255 * 128 < 2 ** 15
     found = Kernel(whole, torch.ones(len(whole)), torch.zeros(len(whole)))(np.full((3, weight.shape[1]), 255, "u1"))
@@ -76,17 +80,48 @@ def test_a_token_that_is_not_finite_gives_no_finite_output(value):
     assert Product(drawn(8, 64), None, LOW)(x).isfinite().tolist() == [[False] * 8, [True] * 8]
 
 
-@torch.no_grad()
-def test_a_tower_of_timm_has_no_product_in_fp32_left_in_its_blocks():
+class Operations(TorchDispatchMode):
+    """Notes the operations on all tokens of an image, with their options."""
+
+    def __init__(self):
+        super().__init__()
+        self.seen = []
+
+    def __torch_dispatch__(self, func, types, args=(), kwargs=None):
+        if any(isinstance(x, torch.Tensor) and {196, 197} & set(x.shape) for x in args):
+            self.seen.append((func.overloadpacket.__name__, *(kwargs or {}).values()))
+        return func(*args, **(kwargs or {}))
+
+
+def siglip_tower(_):
     with torch.random.fork_rng():
         torch.manual_seed(0)
-        tower = VisionTransformer(embed_dim=64, depth=2, num_heads=2, num_classes=0, act_layer="gelu").eval()
-    exact, copy = tower(PIXELS[:1]), quantised(tower.requires_grad_(False))
-    assert 0 < error(found := copy(PIXELS[:1]), exact) < 0.03
+        sizes = {"embed_dim": 64, "depth": 1, "num_heads": 2, "num_classes": 0}
+        tower = VisionTransformer(**sizes, class_token=False, global_pool="map", act_layer=partial(nn.GELU, "tanh"))
+    return tower.eval().requires_grad_(False)
+
+
+@torch.no_grad()
+@pytest.mark.parametrize(("build", "pooling"), [(siglip_tower, 1), (lambda folder: clip(folder).image_tower(), 0)])
+def test_all_products_of_all_tokens_are_in_int8(tmp_path, monkeypatch, build, pooling):
+    tower, zeros, init = build(tmp_path), [], Product.__init__
+    exact = tower(PIXELS[:1])
+    monkeypatch.setattr(Product, "__init__", lambda *args, zero=MIDDLE: zeros.append(zero) or init(*args, zero))
+    copy = quantised(tower)
+    with Operations() as operations:
+        assert 0 < error(copy(PIXELS[:1]), exact) < 0.03
+    assert zeros == [MIDDLE, MIDDLE, MIDDLE, LOW] + [MIDDLE] * pooling
+    names = [name for name, *_ in operations.seen]
+    assert names.count("qconv2d_pointwise") == len(zeros) and not {"addmm", "linear", "gelu"} & set(names)
+    assert ("gelu_",) in operations.seen  # without `approximate`
     assert torch.equal(tower(PIXELS[:1]), exact)
-    for layer in filter(lambda layer: isinstance(layer, nn.Linear), tower.blocks.modules()):
-        layer.weight.zero_()
-    assert torch.equal(copy(PIXELS[:1]), found)
+
+
+def test_a_backbone_that_has_encoded_in_int8_can_be_copied_and_pickled(tmp_path):
+    backbone = clip(tmp_path, precision="int8")
+    found = backbone.encode_images(PIXELS[:1])
+    for other in (deepcopy(backbone), pickle.loads(pickle.dumps(backbone))):
+        assert torch.equal(other.encode_images(PIXELS[:1]), found)
 
 
 @pytest.mark.parametrize("vision", ["B/32", "three heads", "B/16"])
@@ -116,7 +151,7 @@ def test_int8_has_a_cache_of_its_own_and_fits_a_run_in_fp32(tmp_path):
     assert torch.equal(ours.backbone.image_tower()(PIXELS), auto.backbone.image_tower()(PIXELS))
 
 
-def test_a_processor_with_bf16_uses_that(tmp_path, monkeypatch):
+def test_a_processor_with_bf16_encodes_in_bf16(tmp_path, monkeypatch):
     monkeypatch.setattr(device, "has_fast_bf16", lambda _: True)
     ours, auto = (clip(tmp_path, precision=name) for name in ("int8", "auto"))
     assert ours.image_variant == "bf16"
@@ -145,7 +180,7 @@ def _with_wrong_sums(monkeypatch):
         ("B/16", _with_wrong_sums, "no working kernels"),
     ],
 )
-def test_without_kernels_fp32_takes_over_and_says_so_once(tmp_path: Path, monkeypatch, vision, machine, reason):
+def test_without_kernels_fp32_takes_over_and_logs_the_reason_once(tmp_path: Path, monkeypatch, vision, machine, reason):
     monkeypatch.setattr(_int8, "_has_exact_kernels", _int8._has_exact_kernels.__wrapped__)
     machine(monkeypatch)
     backbone = clip(tmp_path, vision, "int8")
@@ -154,4 +189,4 @@ def test_without_kernels_fp32_takes_over_and_says_so_once(tmp_path: Path, monkey
         assert backbone.image_variant == ""
     assert torch.equal(found, clip(tmp_path, vision).encode_images(PIXELS[:1]))
     (line,) = lines
-    assert line["event"] == "images are encoded in fp32" and reason in line["reason"]
+    assert line["event"].startswith("images are encoded in fp32") and reason in line["reason"]

@@ -11,7 +11,7 @@ from quorate.workers.pixels.image_files import decode, read
 
 
 def min_side(backbone: Backbone) -> int:
-    """The argument with which files are decoded for a backbone."""
+    """The shortest side that reduced decoding keeps for a backbone; 0 if it is off."""
     return backbone.transform.min_side if backbone.transform else 0
 
 

@@ -157,7 +157,7 @@ class Features:
                         yield torch.from_numpy(np.frombuffer(data, "<f2").astype(np.float32))
                     elif path in chunk.unreadable:
                         yield chunk.unreadable[path]
-                    else:  # a copy of an image that is unreadable or in the chunk before, or its chunk has failed
+                    else:  # its chunk has failed, or it is a copy of an unreadable image or of one in the chunk before
                         yield or_error(lambda one: self.images([one]).features[0], path)
 
     def missing(self, paths: Sequence[Path]) -> list[Path]:

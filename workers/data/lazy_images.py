@@ -67,7 +67,7 @@ class LazyImages:
 def pixel_stream(paths: Iterable[Path], backbone: Backbone, together: int) -> Generator[torch.Tensor | DataError]:
     """For each file, in order, its pixels float32 (3, H, W), or why it has none.
 
-    While the caller works on so many `together`, the next ones are decoded.
+    together: the size of a group. While the caller works on one group, the next one is decoded.
     """
     paths, count = counted(paths)
 

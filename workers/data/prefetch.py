@@ -2,6 +2,7 @@
 
 import contextvars
 import os
+import threading
 from collections.abc import Callable, Generator, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from typing import TypeVar
@@ -25,7 +26,9 @@ def prefetch(items: Iterator[T], *, threaded: bool = True) -> Generator[T]:
     An exception of the iterator is raised in its place in the order.
     """
     context = contextvars.copy_context()  # so that log lines from the thread name the task, too
-    threads = torch.get_num_threads()
+    get_threads, set_threads, this_thread = torch.get_num_threads, torch.set_num_threads, threading.get_ident
+    get_threads()  # this thread takes its number now, because `decoders` changes the number for new threads
+    other, caller = ThreadPoolExecutor(1), this_thread()
 
     def one() -> T | None:
         return next(items, None)
@@ -34,13 +37,15 @@ def prefetch(items: Iterator[T], *, threaded: bool = True) -> Generator[T]:
         if not threaded:
             yield from items
             return
-        with ThreadPoolExecutor(1) as other:
+        following = other.submit(context.run, one)
+        while (item := following.result()) is not None:
             following = other.submit(context.run, one)
-            while (item := following.result()) is not None:
-                following = other.submit(context.run, one)
-                yield item
+            yield item
     finally:
-        torch.set_num_threads(threads)  # `decoders` changes the number for new threads
+        # An abandoned generator gets here at the exit, when the modules are gone. Or the garbage collector closes it in
+        # a thread that `other` is waiting for.
+        other.shutdown(wait=this_thread() == caller)
+        set_threads(get_threads())
 
 
 def run_to_end(work: Callable[[], T]) -> T:

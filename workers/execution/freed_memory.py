@@ -50,12 +50,17 @@ class Leftovers:
     def __init__(self) -> None:
         self._pages = 0
 
-    def release(self) -> None:
-        """Give them back to the system, unless the process has hardly grown since the last time."""
-        if _resident_pages() >= GROWTH * self._pages:
-            gc.collect()
-            _of_glibc("malloc_trim")(0)
-            self._pages = _resident_pages()
+    @contextmanager
+    def released(self) -> Iterator[None]:
+        """After a run, give them back to the system, unless the process has hardly grown since the last time."""
+        self._pages = min(self._pages, _resident_pages())  # the program may have freed memory of its own
+        try:
+            yield
+        finally:
+            if _resident_pages() >= GROWTH * self._pages:
+                gc.collect()
+                _of_glibc("malloc_trim")(0)
+                self._pages = _resident_pages()
 
 
 leftovers = Leftovers()

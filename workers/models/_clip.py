@@ -36,6 +36,8 @@ MAX_SPECIAL_TOKENS = 3
 
 TOKENIZER_HINT = "use a folder with the weights, open_clip_config.json and the tokenizer: model.backbone.params.weights"
 
+OF_THIS_MACHINE = ("_uses_autocast", "_uses_int8", "_image_encoder")
+
 DTYPES: dict[Precision, torch.dtype] = {"fp32": torch.float32, "bf16": torch.bfloat16, "fp16": torch.float16}
 
 
@@ -46,6 +48,10 @@ class Clip(Backbone):
     """
 
     _cache: Path | None = None
+
+    def __getstate__(self) -> dict[str, Any]:
+        """A copy chooses its precision and packs its weights again, because packed weights cannot be copied."""
+        return {name: value for name, value in vars(self).items() if name not in OF_THIS_MACHINE}
 
     @abstractmethod
     def find(self) -> Checkpoint:
@@ -195,12 +201,12 @@ class Clip(Backbone):
 
     @cached_property
     def _uses_int8(self) -> bool:
-        """Whether they are in int8. Logs why not, if the experiment asks for it and nothing faster is used."""
-        if not self.checkpoint.prefers_int8 or self.device != devices.CPU or self._uses_autocast:
-            return False
-        if obstacle := _int8.obstacle(self.checkpoint.architecture["vision_cfg"]):
-            log.error("images are encoded in fp32", reason=obstacle)
-        return not obstacle
+        """Whether the products of the frozen image tower are in int8."""
+        return self._wants_int8 and not _int8.obstacle(self.checkpoint.architecture["vision_cfg"])
+
+    @property
+    def _wants_int8(self) -> bool:
+        return self.checkpoint.prefers_int8 and self.device == devices.CPU and not self._uses_autocast
 
     @property
     def _cpu_image_batch(self) -> int:
@@ -212,6 +218,9 @@ class Clip(Backbone):
         if self._uses_int8:
             with deterministic():  # the rotated weights must not depend on the number of threads either
                 return replaced(self._model, {"visual": _int8.quantised(with_fewer_copies(self._model.visual))})
+        if self._wants_int8:  # as an error, because commands show no other lines of the log
+            reason = _int8.obstacle(self.checkpoint.architecture["vision_cfg"])
+            log.error("images are encoded in fp32, which is slower but gives as good a model", reason=reason)
         if self.image_batch == 1 and self.checkpoint.precision == "fp32":
             dtype = torch.bfloat16 if self._uses_autocast else torch.float32
             return replaced(self._model, {"visual": packed(self._model.visual, dtype)})

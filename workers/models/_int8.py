@@ -25,7 +25,7 @@ MIXED_CHANNELS = 32
 many channels is rotated, and the weights are rotated to match."""
 
 MIDDLE, LOW = 128, 24
-"""The byte that stands for zero: for inputs of both signs, and for those from a GELU, which are hardly negative.
+"""The byte that stands for zero: for inputs of both signs, and for those from a GELU, which are never below -0.17.
 Zero must be exact. Most outputs of a GELU are near it, and their errors would add up."""
 
 AFTER_GELU = (".mlp.fc2", ".mlp.c_proj")
@@ -35,7 +35,7 @@ SMALLEST_STEP = 1e-20
 """For a token or an output whose numbers are all zero."""
 
 USUAL_TOKENS = 196
-"""The weights are arranged for so many. Any other number gives the same results."""
+"""The weights are packed for this number of tokens. Any other number gives the same results."""
 
 _CONVOLUTION = ([1, 1], [0, 0], [1, 1], 1)
 """Stride, padding, dilation and groups. On AVX2, oneDNN's 1 x 1 convolution is faster than its matrix product, which
@@ -89,7 +89,7 @@ def _linear(product: "Product", _: nn.Linear, x: torch.Tensor) -> torch.Tensor:
 
 
 def _gelu(_: nn.GELU, x: torch.Tensor) -> torch.Tensor:
-    """In place, and with erf: that is three times as fast as with tanh, from which it differs by at most 0.0005."""
+    """In place. It uses erf even if the model has tanh: that is three times as fast, and differs by at most 0.0005."""
     found: torch.Tensor = torch.ops.aten.gelu_.default(x)
     return found
 
@@ -120,13 +120,13 @@ class Product:
         self._zero, self._bias = zero, weight.new_zeros(len(weight)) if bias is None else bias
         self._rotation = _rotation(gcd(weight.shape[1], MIXED_CHANNELS)) if zero == MIDDLE else None
         self._offsets = weight.new_full(weight.shape[1:], zero + 0.5)  # the cast to bytes rounds down
-        whole, steps = _whole_weights(self._rotated(weight))
-        self._kernel = Kernel(whole, steps, -zero * steps * whole.sum(dim=1))
+        integers, steps = _integer_weights(self._rotated(weight))
+        self._kernel = Kernel(integers, steps, -zero * steps * integers.sum(dim=1))
 
     def __call__(self, tokens: torch.Tensor) -> torch.Tensor:
         x = self._rotated(tokens)
         steps = self._steps(x)
-        with np.errstate(invalid="ignore"):  # the step of a token that is not finite makes its outputs so
+        with np.errstate(invalid="ignore"):  # a token that is not finite gives outputs that are not finite
             inputs = torch.addcdiv(self._offsets, x, steps, out=x).numpy().astype(np.uint8)  # faster than torch's cast
         y = self._kernel(inputs)
         return torch.addcmul(self._bias, y, steps, out=y)
@@ -143,10 +143,10 @@ class Product:
 
 
 class Kernel:
-    """oneDNN's product of bytes (..., K) with whole weights (N, K), times `steps` (N,) plus `bias` (N,), in float32."""
+    """oneDNN's product of bytes (..., K) and integer weights (N, K), times `steps` (N,) plus `bias` (N,)."""
 
-    def __init__(self, whole: torch.Tensor, steps: torch.Tensor, bias: torch.Tensor) -> None:
-        filters, shape = whole.to(torch.int8)[:, :, None, None], [1, whole.shape[1], 1, USUAL_TOKENS]
+    def __init__(self, integers: torch.Tensor, steps: torch.Tensor, bias: torch.Tensor) -> None:
+        filters, shape = integers.to(torch.int8)[:, :, None, None], [1, integers.shape[1], 1, USUAL_TOKENS]
         packed = torch.ops.onednn.qconv_prepack(filters, steps, 1.0, 0, *_CONVOLUTION, shape)
         self._weights = (packed, steps, torch.zeros_like(steps, dtype=torch.int64), bias)
 
@@ -157,8 +157,8 @@ class Kernel:
         return found.permute(0, 2, 3, 1).view(*inputs.shape[:-1], -1)
 
 
-def _whole_weights(weight: torch.Tensor) -> tuple[torch.Tensor, torch.Tensor]:
-    """Weights (N, K) as whole numbers, and the step of each output (N,).
+def _integer_weights(weight: torch.Tensor) -> tuple[torch.Tensor, torch.Tensor]:
+    """Weights (N, K) as integers, and the step of each output (N,).
 
     AVX2 adds the products of two neighbouring channels in 16 bits, and saturates above 32,767. With inputs of up to
     255, that cannot happen if the sum of the two weights is at most 128. Their rounding can add 1 to the 127 below.
