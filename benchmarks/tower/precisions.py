@@ -14,7 +14,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import chdir
 from itertools import product
 from pathlib import Path
-from statistics import fmean
+from statistics import fmean, stdev
 from typing import Any
 from unittest.mock import patch
 
@@ -37,7 +37,7 @@ from quorate.workers.models._inner_blocks import WithStatistics
 from quorate.workers.models.open_clip import OpenClip
 from quorate.workers.pixels.decoding import find_images
 
-SHUFFLES, FOLDS = 3, 5
+SHUFFLES, FOLDS = 2, 5
 FILE = RESULTS / "precisions.json"
 
 Table = dict[Path, torch.Tensor]
@@ -99,11 +99,11 @@ def in_folds(images: Path, tables: Mapping[str, Table], foreign: Mapping[str, to
 
 
 def _mixed(tables: Mapping[str, Table]) -> dict[str, Table]:
-    """Each owner of a set with owners has another precision."""
+    """If there are features in bf16 too, each owner has another precision."""
     files, precisions = list(tables["fp32"]), list(tables.values())[::-1]
     owners = sorted({file.parent.parent for file in files})
     rows = {file: precisions[owners.index(file.parent.parent) % len(precisions)][file] for file in files}
-    return {"mixed": rows} if len(owners) > 1 else {}
+    return {"mixed": rows} if len(owners) > 1 and "bf16" in tables else {}
 
 
 def _trained(experiment: dict[str, Any], rows: Table) -> quorate.Result:
@@ -111,7 +111,9 @@ def _trained(experiment: dict[str, Any], rows: Table) -> quorate.Result:
     encode, known = Features.images, {Path("images", file).resolve(): row for file, row in rows.items()}
 
     def images(self: Features, paths: Sequence[Path]) -> Encoded:
-        return Encoded(_rows(known, paths), 0) if paths and paths[0] in known else encode(self, paths)
+        if not known or not paths or Path.cwd() / "images" not in paths[0].resolve().parents:
+            return encode(self, paths)
+        return Encoded(_rows(known, [path.resolve() for path in paths]), 0)
 
     with patch.object(Features, "images", images):
         return quorate.run(experiment, verbose=False)
@@ -125,11 +127,13 @@ def _figures(arm: str, result: quorate.Result, files: Sequence[Path], inputs: Ma
     classes = result._classifier.facts.classes
     truth = torch.tensor([classes.index(file.parent.name) for file in files])
     answers = {name: result._classifier._answers_to(x) for name, x in inputs.items()}
-    best = {name: torch.stack([answer.probabilities for answer in some]).max(dim=1) for name, some in answers.items()}
+    found = {name: torch.stack([answer.probabilities for answer in some]) for name, some in answers.items()}
+    best = {name: probabilities.max(dim=1) for name, probabilities in found.items()}
     for name, (confidence, chosen) in best.items():
         accuracy = float((chosen == truth).float().mean())
         yield f"accuracy {arm} {name}", accuracy
         yield f"gap {arm} {name}", abs(float(confidence.mean()) - accuracy)
+        yield f"loss {arm} {name}", float(nn.functional.nll_loss(found[name].clamp_min(1e-12).log(), truth))
         yield f"differs {arm} {name}", float((chosen != best["fp32"].indices).float().mean())
         yield f"unfamiliar {arm} {name}", _unfamiliar(answers[name])
 
@@ -139,7 +143,7 @@ def _unfamiliar(answers: Sequence[Answer]) -> float:
 
 
 def measure(images: Path, sets: Sequence[Path], *, with_bf16: bool) -> dict[str, float]:
-    """The mean of each figure, in percent."""
+    """The mean of each figure times 100, and the standard error of the change in accuracy over the folds."""
     tables = {name: features(images, name) for name in ("fp32", "int8", *(["bf16"] if with_bf16 else []))}
     others = [other for other in sets if other != images]
     foreign = {
@@ -151,6 +155,8 @@ def measure(images: Path, sets: Sequence[Path], *, with_bf16: bool) -> dict[str,
         shutil.copytree(images, "images")
         for name, share in in_folds(images, tables, foreign):
             found[name].append(share)
+    changes = [a - b for a, b in zip(found["accuracy int8 int8"], found["accuracy fp32 fp32"], strict=True)]
+    found |= {"change": changes, "error of change": [stdev(changes) / len(changes) ** 0.5]}
     return {name: round(100 * fmean(shares), 3) for name, shares in found.items()}
 
 
@@ -164,6 +170,7 @@ BY_SET = {
 BY_USE = {
     "accuracy": "accuracy",
     "gap between confidence and accuracy": "gap",
+    "log loss × 100": "loss",
     "own images flagged as unfamiliar": "unfamiliar",
     "other sets flagged as unfamiliar": "foreign",
 }

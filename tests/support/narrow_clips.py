@@ -18,12 +18,13 @@ VISION = {
     "B/16": {"image_size": 224, "patch_size": 16, "width": 32, "head_width": 16, "layers": 1},
     "ResNet": {"image_size": 224, "layers": [1, 1, 1, 1], "width": 4, "head_width": 32},
 }
+TWO_BLOCKS = {"two blocks": VISION["B/16"] | {"layers": 2}}
 PIXELS = torch.randn(4, 3, 224, 224, generator=generator(0))
 
 
 def clip(folder: Path, vision: str = "B/16", precision: Any = "fp32") -> OpenClip:
     """A narrow CLIP with random weights, which counts as large because of its 224 pixels."""
-    config = {"embed_dim": 16, "vision_cfg": VISION[vision], "text_cfg": TEXT}
+    config = {"embed_dim": 16, "vision_cfg": (VISION | TWO_BLOCKS)[vision], "text_cfg": TEXT}
     if not (folder / "open_clip_config.json").exists():
         draw = generator(0)
         with torch.random.fork_rng():

@@ -96,23 +96,26 @@ class Operations(TorchDispatchMode):
 def siglip_tower(_):
     with torch.random.fork_rng():
         torch.manual_seed(0)
-        sizes = {"embed_dim": 64, "depth": 1, "num_heads": 2, "num_classes": 0}
+        sizes = {"embed_dim": 64, "depth": 2, "num_heads": 2, "num_classes": 0}
         tower = VisionTransformer(**sizes, class_token=False, global_pool="map", act_layer=partial(nn.GELU, "tanh"))
     return tower.eval().requires_grad_(False)
 
 
 @torch.no_grad()
-@pytest.mark.parametrize(("build", "pooling"), [(siglip_tower, 1), (lambda folder: clip(folder).image_tower(), 0)])
-def test_all_products_of_all_tokens_are_in_int8(tmp_path, monkeypatch, build, pooling):
+@pytest.mark.parametrize(
+    ("build", "pooling"), [(siglip_tower, 1), (lambda folder: clip(folder, "two blocks").image_tower(), 0)]
+)
+def test_all_products_of_all_tokens_but_one_are_in_int8(tmp_path, monkeypatch, build, pooling):
     tower, zeros, init = build(tmp_path), [], Product.__init__
     exact = tower(PIXELS[:1])
     monkeypatch.setattr(Product, "__init__", lambda *args, zero=MIDDLE: zeros.append(zero) or init(*args, zero))
     copy = quantised(tower)
     with Operations() as operations:
         assert 0 < error(copy(PIXELS[:1]), exact) < 0.03
-    assert zeros == [MIDDLE, MIDDLE, MIDDLE, LOW] + [MIDDLE] * pooling
+    assert zeros == [MIDDLE] * 3 + [MIDDLE, MIDDLE, MIDDLE, LOW] + [MIDDLE] * pooling
     names = [name for name, *_ in operations.seen]
-    assert names.count("qconv2d_pointwise") == len(zeros) and not {"addmm", "linear", "gelu"} & set(names)
+    assert names.count("qconv2d_pointwise") == len(zeros) and "gelu" not in names
+    assert sum(map(names.count, ("addmm", "linear", "_mkl_linear"))) == 1
     assert ("gelu_",) in operations.seen  # without `approximate`
     assert torch.equal(tower(PIXELS[:1]), exact)
 

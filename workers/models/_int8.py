@@ -1,7 +1,8 @@
 """A frozen vision transformer whose matrix products are in int8, on a CPU. Everything between them stays in fp32.
 
 Each output of a layer has its own scale for the weights, and each token has its own for the inputs. Nothing is
-calibrated, so a feature depends on no other image.
+calibrated, so a feature depends on no other image. Caches outlive this code, so a change of its arithmetic needs a new
+`image_variant`.
 """
 
 from collections.abc import Mapping
@@ -16,6 +17,7 @@ from torch import nn
 from torch.nn import functional
 
 from quorate.workers.models._module_copies import replaced, with_forward
+from quorate.workers.models._packed import packed
 
 INSTRUCTIONS = ("AVX2", "AVX512")
 """As torch names them. On other processors, its kernels for int8 are missing or slower than those for fp32."""
@@ -30,6 +32,9 @@ Zero must be exact. Most outputs of a GELU are near it, and their errors would a
 
 AFTER_GELU = (".mlp.fc2", ".mlp.c_proj")
 """The names of such layers in timm and in open_clip."""
+
+KEPT_IN_FP32 = ("blocks.0.mlp.fc2", "blocks.0.mlp.c_proj")
+"""In int8, this one layer causes a third of SigLIP's error, and most of it for images with a plain background."""
 
 SMALLEST_STEP = 1e-20
 """For a token or an output whose numbers are all zero."""
@@ -74,7 +79,9 @@ def quantised(tower: nn.Module) -> nn.Module:
     for name, layer in tower.named_modules():
         if not ("blocks." in name or name.endswith("attn_pool.kv")):  # the other layers get a single token
             continue
-        if type(layer) is nn.Linear:
+        if name.endswith(KEPT_IN_FP32):
+            parts[name] = packed(layer)
+        elif type(layer) is nn.Linear:
             product = Product(layer.weight, layer.bias, zero=LOW if name.endswith(AFTER_GELU) else MIDDLE)
             parts[name] = with_forward(layer, nn.Linear, partial(_linear, product))
         elif type(layer) is nn.MultiheadAttention:
@@ -147,8 +154,8 @@ class Kernel:
 
     def __init__(self, integers: torch.Tensor, steps: torch.Tensor, bias: torch.Tensor) -> None:
         filters, shape = integers.to(torch.int8)[:, :, None, None], [1, integers.shape[1], 1, USUAL_TOKENS]
-        packed = torch.ops.onednn.qconv_prepack(filters, steps, 1.0, 0, *_CONVOLUTION, shape)
-        self._weights = (packed, steps, torch.zeros_like(steps, dtype=torch.int64), bias)
+        arranged = torch.ops.onednn.qconv_prepack(filters, steps, 1.0, 0, *_CONVOLUTION, shape)
+        self._weights = (arranged, steps, torch.zeros_like(steps, dtype=torch.int64), bias)
 
     def __call__(self, inputs: NDArray[np.uint8]) -> torch.Tensor:
         row = inputs.reshape(1, 1, -1, inputs.shape[-1])  # the tokens become pixels, with the channels last in memory
