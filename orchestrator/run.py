@@ -248,7 +248,8 @@ def _run_to_end(
         reason = loop.state.stopped
     except RunFailed as e:
         status, reason, code = "cancelled" if isinstance(e, Cancelled) else "failed", str(e), e.code
-        if plan.experiment.sites and more_versions.is_resumable(status, reason, code):
+        trains_at_sites = plan.experiment.sites and not plan.experiment.evaluate.all_images
+        if trains_at_sites and more_versions.is_resumable(status, reason, code):
             reason += "; the run can be resumed"
     at, last = runtime.bus.clock.now(), commits.last()
     number = last.version if last else 0

@@ -1,5 +1,6 @@
 """`quorate evaluate`: the scores of a model on labelled images, on this machine or at sites."""
 
+import shlex
 import sys
 from contextlib import ExitStack
 from dataclasses import replace
@@ -12,10 +13,11 @@ from quorate.infra import logs
 from quorate.orchestrator import formatting
 from quorate.orchestrator.api.starting_message import print_starting
 from quorate.orchestrator.cli._reading_options import READING, take_choices
+from quorate.orchestrator.cli.init import _echo
 from quorate.orchestrator.cli.options import FILE, JSON, SiteName
 from quorate.orchestrator.cli.result_options import MODEL, MODEL_NAME, opened_model
 from quorate.orchestrator.formatting import print_error
-from quorate.orchestrator.reports._evaluation_text import print_evaluation
+from quorate.orchestrator.reports._evaluation_text import next_step, print_ending, print_evaluation, result
 from quorate.orchestrator.storage.model_lookup import Wanted
 from quorate.schemas.errors import ConfigError
 
@@ -27,6 +29,10 @@ _MOST_NAMED = 10
 
 _AT_SITES = {"model", "sites", "overrides", "html", "as_json", "best", "version", "group", "plugins"}
 """The parameters that go with --at."""
+
+_OF_IMAGES = ("images", "layout", "exclude", "columns", "root", "encoding", "renames")
+_OF_MODEL = ("model", "best", "version", "group", "client", "site", "weights", "plugins")
+"""The parameters that the commands of the next step need again."""
 
 
 @click.command()
@@ -60,7 +66,7 @@ def evaluate(model: str, images: Path | None, html: str | None, as_json: bool, *
 
         wanted = Wanted(model, options["version"], options["best"], group=options["group"], plugins=options["plugins"])
         sys.exit(0 if ask_sites(wanted, sites, overrides, page, as_json=as_json) else 1)
-    found = _evaluated(model, images, options, page, quiet=as_json)
+    found, can_adapt = _evaluated(model, images, options, page, quiet=as_json)
     if as_json:
         click.echo(found.model_dump_json(indent=2))
     else:
@@ -71,7 +77,22 @@ def evaluate(model: str, images: Path | None, html: str | None, as_json: bool, *
         click.echo(f"wrote {formatting.path_text(page)}", err=as_json)
     if found.unreadable:
         print_error(f"the scores leave out {formatting.counted(len(found.unreadable), 'unreadable file')}")
+    if not as_json:
+        step = next_step(found, _as_typed(_OF_IMAGES), _as_typed(_OF_MODEL) if can_adapt else None)
+        print_ending(result(found), step, formatting.stdout())
+    if found.unreadable:
         sys.exit(1)
+
+
+def _as_typed(names: tuple[str, ...]) -> str:
+    """These parameters of the running command, as words for another one."""
+    given, words = click.get_current_context().params, list[str]()
+    for parameter in evaluate.params:
+        value = given[parameter.name] if parameter.name in names else None
+        flag = parameter.opts[:1] if isinstance(parameter, click.Option) else []
+        for one in value if isinstance(value, tuple) else [value]:
+            words += [] if one is None or one is False else flag if one is True else [*flag, str(one)]
+    return shlex.join(words)
 
 
 def _check_options(
@@ -90,7 +111,10 @@ def _check_options(
             raise ConfigError(f"{parameter.opts[0]} does not go with --at", hint="an owner can use it at the site")
 
 
-def _evaluated(model: str, images: Path, options: dict[str, Any], page: Path | None, *, quiet: bool) -> "Evaluation":
+def _evaluated(
+    model: str, images: Path, options: dict[str, Any], page: Path | None, *, quiet: bool
+) -> tuple["Evaluation", bool]:
+    """The scores, and whether `quorate adapt` takes the model."""
     from quorate.orchestrator.monitoring._encoding_status import showing_encoding  # noqa: PLC0415
     from quorate.orchestrator.use.scoring import evaluation  # noqa: PLC0415
 
@@ -104,8 +128,9 @@ def _evaluated(model: str, images: Path, options: dict[str, Any], page: Path | N
             models.append(stack.enter_context(opened_model(second)))
         with showing_encoding(quiet=quiet):
             found = evaluation.evaluate(models, images, choices, by, wanted.site)
+        can_adapt = models[0].classifier.module.cached and models[0].adapter.facts.objective == "single_label"
     for note in found.notes[len(models[0].notes) :]:  # those on the model are printed already
-        print_error(note)
+        _echo(note, err=True)
     if page:
         evaluation.write_page(found, page)
-    return found
+    return found, can_adapt

@@ -1,6 +1,7 @@
 """Reads the labelled images that a command names: a folder, a table, an experiment or a site's file."""
 
 import os
+import shlex
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
@@ -9,17 +10,21 @@ from pathlib import Path
 import numpy as np
 
 from quorate.infra.formats.yaml_files import read_mapping
-from quorate.orchestrator.discovery.decision import decide
+from quorate.orchestrator.discovery.decision import Decision, decide
 from quorate.orchestrator.discovery.doubts import _hold_same_files, _signature
-from quorate.orchestrator.discovery.groups import GroupSearch
+from quorate.orchestrator.discovery.groups import GroupSearch, rules_of
 from quorate.orchestrator.discovery.masks import find_masks, masks_among
-from quorate.orchestrator.discovery.reading import Choices
+from quorate.orchestrator.discovery.options import Question
+from quorate.orchestrator.discovery.origins import origins, unused_tables
+from quorate.orchestrator.discovery.reading import Choices, Reading
 from quorate.orchestrator.discovery.search import _UNLABELLED, search
 from quorate.orchestrator.discovery.trial import Trial, read_with_groups
+from quorate.orchestrator.discovery.true_labels import check_truth, in_form, tables_of
 from quorate.orchestrator.experiment.loader import read_experiment
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.experiment import Data, Experiment, SiteData
 from quorate.schemas.names import matching_name, separator_variants
+from quorate.schemas.objective import Objective
 from quorate.workers.data._group_rules import with_groups
 from quorate.workers.data._opened_once import remembering_files
 from quorate.workers.data.file_tree import left_out, list_files
@@ -70,21 +75,27 @@ class Labelled:
         return replace(self, images=images, unreadable=(*self.unreadable, *reasons.values()))
 
 
-def read_labelled(source: Path, choices: Choices, cache: Path, known: Sequence[str] = ()) -> Labelled:
-    """The images of a source. known: the classes of a model, which help to read a folder with a single class.
+def read_labelled(
+    source: Path, choices: Choices, cache: Path, known: Sequence[str] = (), objective: Objective | None = None
+) -> Labelled:
+    """The images of a source. Raises ConfigError, and DataError, also with the question that `init` would ask.
 
-    Raises ConfigError, DataError.
+    known, objective: those of a model. They help to read a folder with a single class, and a table's empty cells.
     """
     source = Path(os.path.abspath(source.expanduser()))
     is_file = source.suffix.lower() in (".yaml", ".yml") and not source.is_dir()
-    found = _of_file(source, choices, cache) if is_file else _discovered(source, choices, cache, known)
+    try:
+        found = _of_file(source, choices, cache) if is_file else _discovered(source, choices, cache, known, objective)
+    except Question as question:
+        raise _refusal(question) from None
     images = found.images
     if images.objective == "captions":
         raise DataError(f"the images of {source} have captions", hint="this command needs images with classes")
+    left = [note for note in images.notes if note.startswith("left out") and "(not images)" not in note]
     return replace(
         found,
         images=with_copies(images, cache),
-        notes=(*found.notes, *images.warnings),
+        notes=(*origins(images, found.data), *found.notes, *left, *images.warnings),
         unreadable=tuple(map(why_unreadable, images.skipped)),
     )
 
@@ -98,6 +109,16 @@ def model_names(names: Iterable[str], known: Sequence[str]) -> dict[str, str]:
         for name in names
     }
     return {name: match for name, match in found.items() if match}
+
+
+def _refusal(question: Question) -> DataError:
+    """The question with answers that fit every command: those of `init` name a table as `quorate init TABLE`."""
+    ways = []
+    for option, gives in question.answers:
+        table = f"{shlex.quote(str(option.table))} in place of the folder" if option.table else ""
+        way = " with ".join(filter(None, (table, str(replace(option, table=None)))))
+        ways.append(f"{way} ({gives})" if gives else way)
+    return DataError(question.message, hint=f"choose {' or '.join(ways)}")
 
 
 def _of_file(file: Path, choices: Choices, cache: Path) -> Labelled:
@@ -114,43 +135,57 @@ def _of_file(file: Path, choices: Choices, cache: Path) -> Labelled:
 
 
 @remembering_files()
-def _discovered(source: Path, choices: Choices, cache: Path, known: Sequence[str]) -> Labelled:
+def _discovered(
+    source: Path, choices: Choices, cache: Path, known: Sequence[str], objective: Objective | None
+) -> Labelled:
     """The images as `quorate init` reads them, or else those of a folder with a single class of the model."""
     try:
-        trial = _chosen(source, choices, cache)
+        decision = _chosen(source, choices, cache)
     except DataError:
         if single := _of_one_class(source, choices, known):
             return single
         raise
+    trial = decision.trial
     if _may_be_one_class(trial, known) and (single := _of_one_class(source, choices, known)):
         return single
-    left = [note for note in trial.images.notes if note.startswith("left out") and "(not images)" not in note]
+    check_truth(decision, source, choices, known)
+    unused = unused_tables(source, trial.data, choices.exclude, trial.reading.tables)
+    for table in tables_of(trial.data)[:1]:
+        if objective and (reading := in_form(trial.reading, table, choices, cache, objective, classes=known)):
+            trial = _for_testing(reading, choices, cache)
     doubts = [f"warning: {doubt.text}" for doubt in trial.doubts if doubt.kind in MISREADINGS]
-    return Labelled(trial.images, trial.data, notes=(*trial.reading.notes, *left, *doubts))
+    return Labelled(trial.images, trial.data, notes=(*unused, *trial.reading.notes, *doubts))
 
 
-def _chosen(source: Path, choices: Choices, cache: Path) -> Trial:
-    """The reading that `init` decides on.
+def _chosen(source: Path, choices: Choices, cache: Path) -> Decision:
+    """The reading that `init` decides on. Raises Question where it would ask.
 
-    It is the likeliest one instead where `init` would ask, leave pictures out, or take overlapping folds for patients.
+    It is the likeliest one instead where `init` would leave pictures out, or take overlapping folds for patients.
     """
     try:
-        decided = decide(source, choices, cache).trial
+        decision = decide(source, choices, cache)
+    except Question:
+        raise
     except DataError:  # also for images that are too few to train on
-        return _likeliest(source, choices, cache)
+        return Decision(_likeliest(source, choices, cache), [])
+    decided = decision.trial
     images = decided.images
     has_folds_as_groups = bool(images.groups) and _hold_same_files(images.paths, images.groups)
     if has_folds_as_groups or decided.reading.dropped:
         with suppress(DataError):
             likeliest = _likeliest(source, choices, cache)
             if has_folds_as_groups or _pictures(likeliest.images, images.classes) > _pictures(images, images.classes):
-                return likeliest
-    return decided
+                return Decision(likeliest, decision.others)
+    return decision
 
 
 def _likeliest(source: Path, choices: Choices, cache: Path) -> Trial:
-    """The first reading, with its groups. Nothing is trained, so all its images are test images."""
-    reading, data, images = read_with_groups(search(source, choices, cache)[0], choices, cache)
+    return _for_testing(search(source, choices, cache)[0], choices, cache)
+
+
+def _for_testing(reading: Reading, choices: Choices, cache: Path) -> Trial:
+    """A reading with its groups. Nothing is trained, so all its images are test images."""
+    reading, data, images = read_with_groups(reading, choices, cache)
     everybody = Owner("all", images, all_for_testing(len(images)))
     return Trial(reading, data, images, Owners({"all": everybody}, {}, images.classes), "")
 
@@ -199,4 +234,5 @@ def _of_one_class(source: Path, choices: Choices, known: Sequence[str]) -> Label
         *(f"groups: by {one}" for one in found),
     )
     images = with_groups(images, [one.candidate.rule for one in found], source)
-    return Labelled(images, Data(params={"root": source}), notes=notes)
+    data = Data(params={"root": source, **({"groups": rules_of(found)} if found else {})})
+    return Labelled(images, data, notes=(*unused_tables(source, data, choices.exclude), *notes))

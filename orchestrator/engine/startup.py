@@ -140,7 +140,8 @@ class Startup:
             raise RunFailed(f"run {self.run}: no answer from {silent}: {queues}",
                             hint="is a worker running, and does it serve that queue?")  # fmt: skip
         if not clients and self.plan.experiment.evaluate.all_images:
-            raise RunFailed(f"run {self.run}: no client has images that the model has not learned from")
+            hint = "add labelled images of new patients at a site and ask again, or ask a site that did not train it"
+            raise RunFailed(f"run {self.run}: no client has images that the model has not learned from", hint=hint)
         if not clients:
             raise RunFailed(f"run {self.run}: no client has images to train on")
         return tuple(found.fitting)

@@ -78,10 +78,45 @@ def sentences(evaluation: Evaluation) -> Iterator[str]:
         yield _gain(evaluation.unseen_gain, "the images that neither has seen")
 
 
+def result(evaluation: Evaluation) -> str:
+    """How often the model is right, on unseen images if some are not, and where it is weakest."""
+    scores = evaluation.unseen or evaluation.scores
+    images = counted(scores.images, "unseen image" if evaluation.unseen else "image")
+    model = "the first model" if evaluation.other else "the model"
+    right = "gets all labels right" if evaluation.objective == "multi_label" else "is right"
+    said = f"Result: {model} {right} on {interval(scores.accuracy, ' %')} of {images}"
+    said += ", but it has learned from these or their groups." if _is_all_seen(evaluation) else "."
+    said += _weakest_class(scores.classes)
+    for name, parts in evaluation.by.items():
+        said += _weakest_part(name, {value: part.accuracy for value, part in parts.items()})
+    return said
+
+
+def next_step(evaluation: Evaluation, images: str = "IMAGES", model: str | None = "MODEL") -> list[str]:
+    """A sentence, and then its commands. images, model: as a command names them; None if it cannot be adapted."""
+    if _is_all_seen(evaluation):
+        return ["Next: score it on labelled images that it has not seen."]
+    if not evaluation.mistakes:
+        return ["Next: no image is wrong, so make sure that the labels are not the answers of a model."]
+    review = f"quorate review {images}"
+    if model is None or evaluation.objective != "single_label":
+        return ["Next: check the labels. If they are right, train on these images too, with start_from.", review]
+    adapt = f"quorate adapt {model} {images} --to adapted"
+    return ["Next: check the labels. If they are right, adapt the model to these images.", review, adapt]
+
+
 def print_evaluation(evaluation: Evaluation, console: Console) -> None:
     """Print the tables, and then the sentences."""
     tables = [overview(evaluation), of_classes(evaluation.scores.classes, MOST_ROWS), *by_column(evaluation)]
     _print_scores(heading(evaluation), tables, list(sentences(evaluation)), console)
+
+
+def print_ending(verdict: str, step: Sequence[str], console: Console) -> None:
+    """Print the result and the next step. Commands are not wrapped, so that they can be copied."""
+    formatting.print_lines(console, "")
+    _print_sentences([verdict, step[0]], console)
+    for command in step[1:]:
+        formatting.print_lines(console, f"  {command}")
 
 
 def print_at_sites(found: EvaluationAtSites, console: Console) -> None:
@@ -92,6 +127,12 @@ def print_at_sites(found: EvaluationAtSites, console: Console) -> None:
     lines = [f"warning: {warning}" for warning in found.warnings]
     lines += [f"No scores came from {listed(found.without_scores)}."] if found.without_scores else []
     _print_scores(f"run {found.run}", [table for table in tables if table.rows], lines, console)
+    if found.total:
+        verdict = f"Result: the model is right on {interval(found.total.accuracy, ' %')}"
+        verdict += f" of {counted(found.total.images, 'image')}.{_weakest_class(found.classes)}"
+        verdict += _weakest_part("owner", {name: own.accuracy for name, own in found.owners.items()})
+        step = "Next: each owner can see its mistakes at its site."
+        print_ending(verdict, [step, "quorate evaluate MODEL site.yaml --html"], console)
 
 
 def _print_scores(title: str, tables: Sequence[Table], lines: Sequence[str], console: Console) -> None:
@@ -100,9 +141,35 @@ def _print_scores(title: str, tables: Sequence[Table], lines: Sequence[str], con
         console.print(formatting.table(table.head, table.rows[:MOST_ROWS]))
         more = len(table.rows) - MOST_ROWS
         formatting.print_lines(console, f"and {more:,} more, which --json has\n" if more > 0 else "")
+    _print_sentences(lines, console)
+
+
+def _print_sentences(lines: Sequence[str], console: Console) -> None:
     for line in lines:
         unbroken = plain(line).replace(" %", "\u00a0%").replace("p = ", "p\u00a0=\u00a0")
         formatting.print_lines(console, fill(unbroken, console.width, subsequent_indent="  ", break_on_hyphens=False))
+
+
+def _is_all_seen(evaluation: Evaluation) -> bool:
+    seen = evaluation.seen
+    return bool(seen and (seen.images or seen.same_group) and not evaluation.unseen)
+
+
+def _weakest_class(classes: Sequence[ScoresOfClass]) -> str:
+    found = {c.name: (c.sensitivity.value, c.images) for c in classes if c.sensitivity}
+    if never := [name for name, (share, _) in found.items() if not share]:
+        return f" It never finds {listed(never)}."
+    if len({share for share, _ in found.values()}) < 2:
+        return ""
+    name, (share, images) = min(found.items(), key=lambda item: item[1])
+    return f" Its weakest class is {name}: it finds {round(share * images):,} of {images:,}."
+
+
+def _weakest_part(column: str, parts: Mapping[str, Estimate]) -> str:
+    if len({accuracy.value for accuracy in parts.values()}) < 2:
+        return ""
+    value = min(parts, key=lambda value: parts[value].value)
+    return f" By {column}, the lowest accuracy on all images is at {value}: {interval(parts[value], ' %')}."
 
 
 def _means(name: str, parts: Mapping[str, Scores]) -> Table:

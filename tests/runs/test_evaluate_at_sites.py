@@ -85,6 +85,8 @@ def test_sites_score_all_their_images_as_they_would_themselves_and_send_no_updat
 def test_a_site_leaves_out_the_images_that_the_model_has_learned_from(connect, tmp_path):
     outcome = connect().run("joint", method={"name": "logistic"})
     folder = run_folder.save(outcome, experiment(sites=("north", "south"), method={"name": "logistic"}))
+    said = str(command("evaluate", str(folder), "--at", "north", "--plugin", TOY).exception)
+    assert "add labelled images of new patients" in said and "resumed" not in said
     new = paint(tmp_path / "new", domains=("a", "b"), per_class=3) / "b"
     shutil.copytree(new, "north/images/later")
     for _ in range(2):  # an evaluation does not change what the next one scores

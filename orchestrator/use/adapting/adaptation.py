@@ -50,7 +50,7 @@ def adapt(parent: Opened, source: Path, choices: Choices) -> Adapted:
     if parent.wanted.error_rate is not None:
         raise ConfigError("an adapted model promises no error rate", hint="do not name one")
     known = parent.adapter.facts.classes
-    labelled = read_labelled(source, choices, settings.read().cache, known)
+    labelled = read_labelled(source, choices, settings.read().cache, known, "single_label")
     _check_images(labelled, known)
     labelled, features = readable_features(labelled, parent.classifier._image_features)
     classes, y = _classes(labelled, known)

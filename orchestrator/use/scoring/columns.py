@@ -9,15 +9,17 @@ from pathlib import Path
 
 import numpy as np
 
+from quorate.orchestrator.discovery.columns import ROLE_NAMES
 from quorate.orchestrator.discovery.labelled import Labelled
+from quorate.orchestrator.discovery.true_labels import tables_of
 from quorate.orchestrator.formatting import listed
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.names import normalise_name, reading
 from quorate.schemas.validation_errors import shorten
-from quorate.workers.data.image_tables import MISSING, index_images
+from quorate.workers.data.image_tables import MISSING, index_images, whole_numbers
 from quorate.workers.data.layouts import matching_files
 from quorate.workers.data.owners import owners_of
-from quorate.workers.data.table_columns import open_image_table, plain
+from quorate.workers.data.table_columns import is_group_name, open_image_table, plain
 from quorate.workers.data.table_paths import TableFiles
 from quorate.workers.datasets.csv import Csv
 from quorate.workers.pixels._dicom_tags import tag_of
@@ -25,6 +27,9 @@ from quorate.workers.pixels._dicom_tags import tag_of
 EMPTY = "(empty)"
 MOST_NUMBERS, MOST_VALUES = 12, 200
 """A column with more different numbers is cut at its quartiles. One with more different texts is refused."""
+
+OWNER_OR_ID = re.compile(r"(.*[ _-])?(owner|client|site|hospital|clinic|lab|domain|id|no|nr|code)s?")
+"""The end of the name of a column whose numbers are names."""
 
 DECIMAL_COMMA = re.compile(r"[-+]?(0,\d+|\d+,(\d\d?|\d{4,}))")
 """A number whose comma cannot separate thousands. It tells what `1,250` means in the same column."""
@@ -35,16 +40,37 @@ Column = Mapping[Path, str]
 def split_by(name: str, labelled: Labelled) -> dict[str, list[int]]:
     """The images that have each value of a column, with the values in order. Raises ConfigError, DataError."""
     texts = ["" if text in MISSING else normalise_name(text) for text in _texts(name, labelled)]
-    names = _number_names(texts)
     spelled = {reading(text): text for text in sorted(set(texts), reverse=True)}
-    names |= {text: spelled[reading(text)] for text in sorted(set(texts) - {"", *names}, key=reading)}
+    whole, is_owner = whole_numbers(spelled), _has_role(name, labelled, "client", "domain")
+    texts = [spelled[whole.get(key, key)] for key in map(reading, texts)]
+    names = _number_names(texts, are_names=is_owner or _has_ids(name, labelled))
+    names |= {text: text for text in sorted(set(texts) - {"", *names}, key=reading)}
     found: dict[str, list[int]] = {value: [] for value in names.values()}
     for place, text in enumerate(texts):
         found.setdefault(names.get(text, EMPTY), []).append(place)
-    if len(found) > MOST_VALUES:
+    if len(found) > MOST_VALUES and not is_owner:
         message = f"the column {shorten(name)!r} has {len(found):,} different values"
         raise ConfigError(message, hint=f"take one with {MOST_VALUES} at most")
     return found
+
+
+def _has_role(name: str, labelled: Labelled, *roles: str) -> bool:
+    """Whether a column gives the images one of these roles. `owner` is the role `client`."""
+    names = {*roles, *(["owner"] if "client" in roles else [])}
+    for table in tables_of(labelled.data):
+        names |= {plain(table.sheet.header[i]) for role, i in table.roles.places.items() if role in roles}
+    return plain(name) in names
+
+
+def _has_ids(name: str, labelled: Labelled) -> bool:
+    """Whether the numbers of a column name patients, places or things, so that a range of them means nothing."""
+    words = plain(re.sub(r"(?<=[a-z])(?=[A-Z])", " ", name))
+    is_named = (
+        OWNER_OR_ID.fullmatch(words)
+        or ROLE_NAMES["client"].fullmatch(words.removesuffix("number").strip(" _-"))
+        or is_group_name(name)
+    )
+    return bool(is_named) or _has_role(name, labelled, "group", "label")
 
 
 def _texts(name: str, labelled: Labelled) -> Sequence[str]:
@@ -101,15 +127,15 @@ def _number(text: str, comma: str) -> float | None:
         number = float(text.replace(",", comma))
     except ValueError:
         return None
-    return number if isfinite(number) else None
+    return number if isfinite(number) and "_" not in text else None
 
 
-def _number_names(texts: Sequence[str]) -> dict[str, str]:
+def _number_names(texts: Sequence[str], *, are_names: bool) -> dict[str, str]:
     """The row of each text that is a number, by size: the number itself, or the range of its quarter of the images."""
     comma = "." if any(map(DECIMAL_COMMA.fullmatch, texts)) else ""
     numbers = {text: number for text in sorted(set(texts)) if (number := _number(text, comma)) is not None}
     ordered = sorted(numbers, key=numbers.__getitem__)
-    if len(ordered) <= MOST_NUMBERS:
+    if are_names or len(ordered) <= MOST_NUMBERS:
         return {text: text for text in ordered}
     ranks = {text: rank for rank, text in enumerate(ordered)}
     ends = np.quantile([ranks[text] for text in texts if text in ranks], [0.25, 0.5, 0.75], method="lower")

@@ -42,7 +42,8 @@ def evaluate(
 
     by: columns to split the scores by. site: the site.yaml whose records tell what was trained on.
     """
-    labelled = read_labelled(source, choices, settings.read().cache, models[0].adapter.facts.classes)
+    facts = models[0].adapter.facts
+    labelled = read_labelled(source, choices, settings.read().cache, facts.classes, facts.objective)
     classifiers = [_fitting(model.classifier, labelled) for model in models]
     for name in by:
         split_by(name, labelled)  # a wrong name must not wait for the encoding
@@ -89,7 +90,8 @@ def _answered(models: Sequence[Classifier], labelled: Labelled) -> tuple[Labelle
 
 
 def _as_arrays(model: Classifier, answers: Sequence[Answer], labelled: Labelled) -> Answers:
-    known, has_several = model.facts.classes, model.facts.objective == "multi_label"
+    has_several, left_out = model.facts.objective == "multi_label", _without_column(model.facts, labelled)
+    known = [name for name in model.facts.classes if name not in left_out]
     names = model_names(labelled.images.classes, known)
     classes = (*known, *(name for name in labelled.images.classes if name not in names))
     places = {name: place for place, name in enumerate(classes)}
@@ -97,9 +99,21 @@ def _as_arrays(model: Classifier, answers: Sequence[Answer], labelled: Labelled)
     truth, predicted = (np.zeros((len(answers), len(classes)), dtype=bool) for _ in range(2))
     for i, (labels, row) in enumerate(zip(labelled.labels, probabilities, strict=True)):
         truth[i, [places[names.get(label, label)] for label in labels]] = True
-        predicted[i, [places[name] for name in model.labels(row.tolist())] if has_several else row.argmax()] = True
+        given = model.labels(row.tolist()) if has_several else [known[row.argmax()]]
+        predicted[i, [places[name] for name in given if name not in left_out]] = True
+    probabilities = probabilities[:, [name not in left_out for name in model.facts.classes]]
     unfamiliar, unsure = _flag([a.unfamiliar for a in answers]), _flag([a.unsure for a in answers])
     return Answers(classes, truth, predicted, probabilities, labelled.units, has_several, unfamiliar, unsure)
+
+
+def _without_column(facts: AdapterFacts, labelled: Labelled) -> list[str]:
+    """The labels of a model on which a table with a column for each label says nothing."""
+    columns, renamed = labelled.data.params.get("label_columns"), labelled.data.params.get("classes", {})
+    if not columns or facts.objective != "multi_label":
+        return []
+    names = [*labelled.images.classes, *(renamed.get(name, name) for name in columns)]
+    named = set(model_names(names, facts.classes).values())
+    return [name for name in facts.classes if name not in named]
 
 
 def _flag(values: Sequence[bool | None]) -> Mask | None:
@@ -131,7 +145,7 @@ def _scored(
         seen=seen,
         mistakes=mistakes(answers, paths),
         unreadable=labelled.unreadable,
-        notes=(*opened.notes, *_notes(facts), *labelled.notes),
+        notes=(*opened.notes, *labelled.notes, *_notes(facts, labelled)),
     )
     return _Scored(evaluation, answers, is_seen)
 
@@ -149,6 +163,8 @@ def _is_part(images: Mask) -> bool:
     return bool(images.any() and not images.all())
 
 
-def _notes(facts: AdapterFacts) -> Iterator[str]:
+def _notes(facts: AdapterFacts, labelled: Labelled) -> Iterator[str]:
+    if left_out := _without_column(facts, labelled):
+        yield f"labels that are not scored, because the table has no column for them: {', '.join(left_out)}"
     if facts.thresholds and facts.objective == "single_label":
         yield f"the scores are those of the likeliest class; they do not use the thresholds of run {facts.run}"

@@ -1,0 +1,157 @@
+"""The labels of a table for a command that relies on them: never a model's answers, and in the form of the model's."""
+
+import re
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+from quorate.orchestrator.discovery.columns import label_rank
+from quorate.orchestrator.discovery.decision import Decision, _labels
+from quorate.orchestrator.discovery.options import Answer, Option, Question
+from quorate.orchestrator.discovery.reading import Choices, Reading
+from quorate.orchestrator.discovery.search import search
+from quorate.orchestrator.discovery.sheets import Sheet
+from quorate.orchestrator.formatting import counted
+from quorate.schemas.errors import DataError
+from quorate.schemas.experiment import Data
+from quorate.schemas.names import reading as plain_name
+from quorate.workers.data.image_texts import FLAGS
+from quorate.workers.data.layouts import matching_files
+from quorate.workers.data.table_columns import TARGETS, ImageTable, open_image_table, plain
+from quorate.workers.datasets.csv import Csv
+
+ANSWERS = re.compile(r"predict|suggest|(?<![a-z])preds?(?![a-z])")
+TRUTH = re.compile(r"tru(e|th)|actual|correct|gold|reference|(?<![a-z])gt(?![a-z])")
+OF_PREDICT = re.compile(r"class(_\d+)?|labels")
+"""The columns that `quorate predict --csv` writes beside `probability`."""
+
+
+@dataclass(frozen=True)
+class ReadTable:
+    """A table of a data set: its cells, and the roles of its columns."""
+
+    sheet: Sheet
+    roles: ImageTable
+
+    @property
+    def target(self) -> int | None:
+        """The column with the labels, if there is a single one."""
+        return self.roles.places.get("label", self.roles.places.get("labels"))
+
+    @property
+    def cells(self) -> list[str]:
+        """The cells of that column."""
+        return [] if self.target is None else self.sheet.values(self.target)
+
+    @property
+    def has_several(self) -> bool:
+        """Whether a cell lists labels, or an image has several rows."""
+        paths = self.sheet.values(self.roles.places["path"])
+        return any(re.search(r"[|;,\[]", cell) for cell in self.cells) or len(set(paths)) < len(paths)
+
+    def has_answers(self, column: int) -> bool:
+        """Whether the header says that a model has filled a column."""
+        names = list(map(plain, self.sheet.header))
+        is_of_predict = {"class", "probability"} <= set(names) and OF_PREDICT.fullmatch(names[column])
+        return bool(is_of_predict or ANSWERS.search(names[column]))
+
+
+def tables_of(data: Data) -> list[ReadTable]:
+    """The tables that list the images; none for folders. Raises DataError."""
+    if data.name != "csv":
+        return []
+    params, found = Csv.Params.model_validate(data.params), []
+    for file in matching_files(params.file):
+        table = open_image_table(file, params.columns, params.encoding, params.label_columns, header=params.header)
+        rows = [cells for _, cells in table.text.rows(table.text.top)]
+        header = rows.pop(0) if table.has_header else [str(i + 1) for i in range(table.width)]
+        found.append(ReadTable(Sheet(file, header, rows), table))
+    return found
+
+
+def check_truth(decision: Decision, source: Path, choices: Choices, known: Sequence[str]) -> None:
+    """Refuse labels that the user has not chosen, if they are a model's or others contradict them. Raises DataError."""
+    if choices.columns.keys() & TARGETS:
+        return
+    trial = decision.trial
+    for table in tables_of(trial.data):
+        if table.target is None:
+            continue
+        file, own = table.sheet.file, _answer(table, table.target)
+        rivals = [_answer(table, i) for i in _rivals(table, table.target, [*known, *trial.images.classes])]
+        if table.has_answers(table.target):
+            message = f"{file}: the column {table.sheet.header[table.target]!r} seems to hold the answers of a model"
+            ways = [str(option) for option, _ in rivals] or ["--column label=NAME"]
+            hint = f"name the column with the true labels: {' or '.join(ways)}"
+            hint += f"; or leave the table out: --exclude {file.name}" if source.is_dir() else ""
+            raise DataError(message, hint=f"{hint}; if you have checked these answers: {own[0]}")
+        if rivals:
+            raise Question(f"{file}: which column has the true labels?", [own, *rivals])
+    if others := list(_contradicting(decision)):
+        own = (Option.of(trial.reading.option), "the likeliest")
+        raise Question(f"{source}: which labels are the true ones?", [own, *others])
+
+
+def _answer(table: ReadTable, column: int) -> Answer:
+    role = "labels" if "labels" in table.roles.places else "label"
+    return Option(columns={role: table.sheet.header[column]}), table.sheet.examples(column)
+
+
+def _rivals(table: ReadTable, target: int, classes: Sequence[str]) -> Iterator[int]:
+    """The unused columns that give some images other classes. Numbers and yes or no need a name that says so."""
+    sheet, known = table.sheet, set[str]().union(*map(_names, classes))
+    labels = list(map(_names, table.cells))
+    for column, name in enumerate(sheet.header):
+        if not name or column in table.roles.places.values() or table.has_answers(column):
+            continue
+        cells = list(map(_names, sheet.values(column)))
+        filled, is_named = [cell for cell in cells if cell], label_rank(name) or TRUTH.search(plain(name))
+        shared = known if is_named else {word for word in known if not (word.isdecimal() or word in FLAGS)}
+        has_classes = 2 * sum(not shared.isdisjoint(cell) for cell in filled) > len(filled)
+        differs = any(cell and cell != label for cell, label in zip(cells, labels, strict=True))
+        if (has_classes and differs) or (table.has_answers(target) and is_named):
+            yield column
+
+
+def _names(cell: str) -> set[str]:
+    """The labels in a cell, without what spellings differ in."""
+    return {re.sub(r"[\s_'\"\[\]-]+|\.0$", "", plain_name(part)) for part in re.split(r"[|;,]", cell)} - {""}
+
+
+def _contradicting(decision: Decision) -> Iterator[Answer]:
+    """The other tables, or the folders, that give some of the images another of the same classes."""
+    trial = decision.trial
+    for offer in decision.others:
+        is_other_source = offer.trial.reading.params.get("file") != trial.reading.params.get("file")
+        objectives = {trial.images.objective, offer.trial.images.objective}
+        if not is_other_source or objectives != {"single_label"}:
+            continue
+        if any(table.target is not None and table.has_answers(table.target) for table in tables_of(offer.trial.data)):
+            continue
+        own, other = ({path: _names(name) for path, name in _labels(t).items()} for t in (trial, offer.trial))
+        classes = list(map(_names, trial.images.classes))
+        if count := sum(label != own.get(path, label) and label in classes for path, label in other.items()):
+            yield offer.option, f"differs for {counted(count, 'image')}"
+
+
+def in_form(
+    reading: Reading, table: ReadTable, choices: Choices, cache: Path, objective: str, *, classes: Sequence[str]
+) -> Reading | None:
+    """The reading of a table with the model's kind of labels; None if it has that already. Raises DataError.
+
+    For several labels, an empty cell means no finding, and a column with the name of a class says who has it.
+    """
+    if table.target is None:
+        return None
+    name = table.sheet.header[table.target]
+    flags = [column for column in table.sheet.header if _names(column) in map(_names, classes)]
+    if objective == "multi_label" and name in flags and set(map(str.lower, table.cells)) <= FLAGS.keys():
+        columns = {role: own for role, own in reading.params.get("columns", {}).items() if role not in TARGETS}
+        return reading.changed({"columns": columns, "label_columns": flags})
+    role = "labels" if objective == "multi_label" else "label"
+    if role in table.roles.places or (role == "label" and ("labels" in choices.columns or table.has_several)):
+        return None
+    others = {own: column for own, column in choices.columns.items() if own not in TARGETS}
+    root, encoding = (reading.params.get(key) for key in ("root", "encoding"))
+    changed = replace(choices, columns=others | {role: name}, root=root or choices.root, encoding=encoding)
+    return search(reading.params["file"], changed, cache)[0]
