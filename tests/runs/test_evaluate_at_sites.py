@@ -85,8 +85,6 @@ def test_sites_score_all_their_images_as_they_would_themselves_and_send_no_updat
 def test_a_site_leaves_out_the_images_that_the_model_has_learned_from(connect, tmp_path):
     outcome = connect().run("joint", method={"name": "logistic"})
     folder = run_folder.save(outcome, experiment(sites=("north", "south"), method={"name": "logistic"}))
-    said = str(command("evaluate", str(folder), "--at", "north", "--plugin", TOY).exception)
-    assert "add labelled images of new patients" in said and "resumed" not in said
     new = paint(tmp_path / "new", domains=("a", "b"), per_class=3) / "b"
     shutil.copytree(new, "north/images/later")
     for _ in range(2):  # an evaluation does not change what the next one scores
@@ -95,6 +93,11 @@ def test_a_site_leaves_out_the_images_that_the_model_has_learned_from(connect, t
     assert any("at north leaves out 24 of the images" in warning for warning in found["warnings"])
     at_site = quorate.evaluate(quorate.load(folder, plugins=[TOY]), "north/site.yaml")
     assert len(at_site.seen.images) == 24 and at_site.unseen.images == 15
+    for path in set(Path("north/images").absolute().rglob("*.png")) - set(map(Path, at_site.seen.images)):
+        path.unlink()
+    shutil.rmtree("north/images/later")
+    said = str(command("evaluate", str(folder), "--at", "north", "--plugin", TOY).exception)
+    assert "add labelled images of new patients" in said and "resumed" not in said
 
 
 @pytest.mark.parametrize(
