@@ -154,7 +154,8 @@ def _discovered(
         if objective and (reading := in_form(trial.reading, table, choices, cache, objective, classes=known)):
             trial = _for_testing(reading, choices, cache)
     doubts = [f"warning: {doubt.text}" for doubt in trial.doubts if doubt.kind in MISREADINGS]
-    return Labelled(trial.images, trial.data, notes=(*unused, *trial.reading.notes, *doubts))
+    notes = [note for note in trial.reading.notes if not note.startswith("groups: ")]  # `origins` names them
+    return Labelled(trial.images, trial.data, notes=(*unused, *notes, *doubts))
 
 
 def _chosen(source: Path, choices: Choices, cache: Path) -> Decision:
@@ -231,7 +232,6 @@ def _of_one_class(source: Path, choices: Choices, known: Sequence[str]) -> Label
         f"all images are taken as {listed[0].label!r}, because a folder on their path has that name",
         *left_out(masks, "masks"),
         *left_out(unlabelled, "no label"),
-        *(f"groups: by {one}" for one in found),
     )
     images = with_groups(images, [one.candidate.rule for one in found], source)
     data = Data(params={"root": source, **({"groups": rules_of(found)} if found else {})})

@@ -96,6 +96,8 @@ def next_step(evaluation: Evaluation, images: str = "IMAGES", model: str | None 
     """A sentence, and then its commands. images, model: as a command names them; None if it cannot be adapted."""
     if _is_all_seen(evaluation):
         return ["Next: score it on labelled images that it has not seen."]
+    if evaluation.objective == "single_label" and sum(c.images > 0 for c in evaluation.scores.classes) < 2:
+        return ["Next: score it on images of the other classes too."]
     if not evaluation.mistakes:
         return ["Next: no image is wrong, so make sure that the labels are not the answers of a model."]
     review = f"quorate review {images}"
@@ -169,7 +171,7 @@ def _weakest_part(column: str, parts: Mapping[str, Estimate]) -> str:
     if len({accuracy.value for accuracy in parts.values()}) < 2:
         return ""
     value = min(parts, key=lambda value: parts[value].value)
-    return f" By {column}, the lowest accuracy on all images is at {value}: {interval(parts[value], ' %')}."
+    return f" By {column}, the weakest row is {value!r}, with {interval(parts[value], ' %')}."
 
 
 def _means(name: str, parts: Mapping[str, Scores]) -> Table:

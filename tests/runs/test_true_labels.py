@@ -153,6 +153,6 @@ def test_owners_ids_and_months_are_never_pooled_and_the_output_ends_with_the_res
     words = [str(models[0].folder), table, "--column", "client=ward", "--plugin", TOY]
     printed = command("evaluate", *words, "--by", "owner").stdout
     ending = " ".join(printed[printed.index("Result:") :].split())
-    assert "is right on 93.3 %" in ending and "is at 6: 0.0 %" in ending
+    assert "is right on 93.3 %" in ending and "weakest row is '6', with 0.0 %" in ending
     assert printed.splitlines()[-2] == "  quorate review new.csv --column client=ward"
     assert sorted(shlex.split(printed.splitlines()[-1])) == sorted(["quorate", "adapt", *words, "--to", "adapted"])
