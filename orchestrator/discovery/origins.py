@@ -4,6 +4,7 @@ import os
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from pathlib import Path
+from typing import Any
 
 from quorate.orchestrator.discovery.tables import TABLE_NAME
 from quorate.orchestrator.discovery.true_labels import tables_of
@@ -25,7 +26,8 @@ def origins(images: Images, data: Data) -> Iterator[str]:
     columns: dict[str, str] = {role: t.sheet.header[i] for t in tables[:1] for role, i in t.roles.places.items()}
     if data.name == "huggingface":
         columns = {role: name for role, name in data.params.items() if isinstance(name, str)}
-    layout = data.params.get("layout", ())
+    params: dict[str, Any] = dict(data.params)
+    layout = params.get("layout", ())
     paths = f"the layout {' and '.join([layout] if isinstance(layout, str) else layout)}" if layout else "the paths"
     default = paths if data.name in ("csv", "folder") else f"the data set {data.name}"
 
@@ -33,7 +35,7 @@ def origins(images: Images, data: Data) -> Iterator[str]:
         return next((f"the column {name!r}" for role, name in columns.items() if role in roles), default)
 
     flags = f"the columns {', '.join(tables[0].roles.flags)}" if tables and tables[0].roles.flags else ""
-    file = f" of {_short(data.params['file'])}" if tables else ""
+    file = f" of {_short(params['file'])}" if tables else ""
     classes = [f"{name} ({count:,})" for name, count in zip(images.classes, images.class_counts(), strict=True)]
     yield f"classes from {flags or origin(*TARGETS)}{file}: {', '.join(classes)}"
     if without := images.texts.count(()):
@@ -59,9 +61,10 @@ def unused_tables(source: Path, data: Data, exclude: Sequence[str], beside: Sequ
     stems = {Path(path).stem for path in tree.images}
     files = (*tree.others, *tree.excluded)
     found = [source / path for path in files if TABLE_NAME.fullmatch(path) and Path(path).stem not in stems]
-    used = set(matching_files(data.params["file"])) if data.name == "csv" else set()
-    root = data.params.get("root") or next(iter(used), source / "table").parent
-    for rule in data.params.get("groups", ()):
+    params: dict[str, Any] = dict(data.params)
+    used = set(matching_files(params["file"])) if data.name == "csv" else set()
+    root = params.get("root") or next(iter(used), source / "table").parent
+    for rule in params.get("groups", ()):
         used |= set(matching_files(root / rule["table"])) if isinstance(rule, dict) else set()
     unused = {path for path in (*found, *beside) if path.suffix.lower() != ".txt"}
     names = sorted(set(map(_short, unused)) - set(map(_short, used)))

@@ -4,6 +4,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import compress
 from pathlib import Path
+from typing import Any
 
 import numpy as np
 
@@ -108,7 +109,8 @@ def _as_arrays(model: Classifier, answers: Sequence[Answer], labelled: Labelled)
 
 def _without_column(facts: AdapterFacts, labelled: Labelled) -> list[str]:
     """The labels of a model on which a table with a column for each label says nothing."""
-    columns, renamed = labelled.data.params.get("label_columns"), labelled.data.params.get("classes", {})
+    params: dict[str, Any] = dict(labelled.data.params)
+    columns, renamed = params.get("label_columns"), params.get("classes", {})
     if not columns or facts.objective != "multi_label":
         return []
     names = [*labelled.images.classes, *(renamed.get(name, name) for name in columns)]
