@@ -34,7 +34,7 @@ AFTER_GELU = (".mlp.fc2", ".mlp.c_proj")
 """The names of such layers in timm and in open_clip."""
 
 KEPT_IN_FP32 = ("blocks.0.mlp.fc2", "blocks.0.mlp.c_proj")
-"""In int8, this one layer would cause up to a third of SigLIP's error, and most of it for images with a plain background."""
+"""In int8, this layer would cause up to a third of SigLIP's error, and most of it on a plain background."""
 
 SMALLEST_STEP = 1e-20
 """For a token or an output whose numbers are all zero."""
