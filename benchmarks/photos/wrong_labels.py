@@ -14,8 +14,8 @@ from quorate.orchestrator.discovery.labelled import Labelled, read_labelled
 from quorate.orchestrator.discovery.reading import Choices
 from quorate.orchestrator.use.review import suspects
 
-CHANGED, LOOKED_AT = 0.05, 0.1
-HEAD = ("set", "images", "classes", "found, %", "worst seed, %", "doubted without changes, %")
+CHANGED, LOOKED_AT, RARE = 0.05, 0.1, 20
+HEAD = ("set", "images", "classes", "found, %", "worst seed, %", "doubted without changes, %", "rare, %", "common, %")
 
 
 @click.command()
@@ -30,10 +30,12 @@ def main(sets: Path, seeds: int) -> None:
         labelled, features = suspects.with_features(labelled, suspects.model_for(labelled), cache)
         found = [share_found(labelled, features, seed) for seed in range(seeds)]
         doubted = fmean(suspect.suspicion > 0 for suspect in suspects.suspects(labelled, features))
-        shares = (f"{100 * share:.1f}" for share in (fmean(found), min(found), doubted))
+        shares = (
+            f"{100 * share:.1f}" for share in (fmean(found), min(found), doubted, *rare_doubts(labelled, features))
+        )
         rows.append([f"`{folder.name}`", f"{len(features):,}", str(len(labelled.images.classes)), *shares])
         means.append(fmean(found))
-    click.echo(markdown.table(list(HEAD), [*rows, ["mean", "", "", f"{100 * fmean(means):.1f}", "", ""]]))
+    click.echo(markdown.table(list(HEAD), [*rows, ["mean", "", "", f"{100 * fmean(means):.1f}", "", "", "", ""]]))
 
 
 def share_found(labelled: Labelled, features: torch.Tensor, seed: int) -> float:
@@ -44,6 +46,19 @@ def share_found(labelled: Labelled, features: torch.Tensor, seed: int) -> float:
     labels[changed] = (labels[changed] + random.integers(1, len(images.classes), len(changed))) % len(images.classes)
     ranked = suspects.suspects(replace(labelled, images=replace(images, labels=labels)), features)
     return float(np.isin(changed, [suspect.place for suspect in ranked[: round(LOOKED_AT * len(images))]]).mean())
+
+
+def rare_doubts(labelled: Labelled, features: torch.Tensor) -> tuple[float, float]:
+    """The doubted share of a class that is cut to 20 images, and of the others. Each class is the rare one in turn."""
+    random, labels, shares = np.random.default_rng(0), labelled.images.labels, []
+    for rare in range(len(labelled.images.classes)):
+        cut = random.permutation(np.flatnonzero(labels == rare))[RARE:]
+        kept = np.setdiff1d(np.arange(len(labels)), cut)
+        ranked = suspects.suspects(replace(labelled, images=labelled.images.take(kept)), features[kept])
+        is_doubted = np.array([suspect.suspicion > 0 for suspect in ranked])
+        is_rare = labels[kept][[suspect.place for suspect in ranked]] == rare
+        shares.append((is_doubted[is_rare].mean(), is_doubted[~is_rare].mean()))
+    return fmean(own for own, _ in shares), fmean(others for _, others in shares)
 
 
 if __name__ == "__main__":

@@ -17,6 +17,7 @@ import quorate
 from quorate.orchestrator.discovery.labelled import read_labelled
 from quorate.orchestrator.discovery.reading import Choices
 from quorate.orchestrator.use.review import left_out_scores as ridge
+from quorate.orchestrator.use.review import suspects
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.workers.data.image_tables import read_table
 from tests.support.api_experiments import TOY, asked
@@ -110,6 +111,20 @@ def test_a_patient_cannot_vouch_for_its_own_wrong_label():
         for own in (units, np.arange(240))
     )
     assert (by_patient, by_image) == (6 * [0], 6 * [1])
+
+
+@pytest.mark.parametrize("has_several_labels", [False, True])
+@pytest.mark.parametrize("deviation", [1, 2])
+def test_a_rare_class_is_doubted_no_more_than_a_common_one(deviation, has_several_labels):
+    """The means are 3 apart: a fair border errs on 7 % of both, or on 16 % if the rare class varies twice as much."""
+    random, is_rare = np.random.default_rng(0), np.arange(10_000) < 500
+    x = random.normal(size=(10_000, 5)) * np.where(is_rare, deviation, 1)[:, None] + 3 * np.outer(is_rare, np.eye(5)[0])
+    y = torch.tensor(np.c_[is_rare, ~is_rare])
+    scores = ridge.left_out_scores(torch.tensor(x).float(), y.float(), torch.arange(10_000))
+    doubted = (suspects.judged(scores, y, has_several_labels=has_several_labels)[1] != y).any(dim=1).numpy()
+    fair = {1: 0.07, 2: 0.16}[deviation]
+    assert doubted[is_rare].mean() == pytest.approx(fair, abs=0.04) and doubted[~is_rare].mean() < fair + 0.04
+    assert (scores[:500, 0] < 0.5).float().mean() > 0.5
 
 
 @pytest.mark.slow

@@ -134,17 +134,17 @@ def _joined(labels: Sequence[str]) -> str:
     return ", ".join(sorted(labels, key=reading)) or "no label"
 
 
-def _thumbnail(path: Path) -> str:
+def _thumbnail(path: Path, side: int = SIDE) -> str:
     image, file = decode(path.read_bytes()), io.BytesIO()
-    image.thumbnail((SIDE, SIDE))
+    image.thumbnail((side, side))
     image.info.clear()
     image.save(file, "JPEG", quality=90)
     return base64.b64encode(file.getvalue()).decode()
 
 
-def _thumbnail_or_none(path: Path) -> str | None:
+def _thumbnail_or_none(path: Path, side: int = SIDE) -> str | None:
     """For a page that is worth writing even if a file has gone since it was classified."""
     try:
-        return _thumbnail(path)
+        return _thumbnail(path, side)
     except (OSError, ValueError):
         return None

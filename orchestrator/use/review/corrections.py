@@ -1,7 +1,7 @@
 """The table to correct. It lists all images with their owners, groups and split, so it can replace their data set."""
 
 import os
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from pathlib import Path
 
 from quorate.infra.formats.safe_csv import BYTE_ORDER_MARK, Cell, csv_line
@@ -14,17 +14,41 @@ from quorate.workers.data.owners import _with_split_or_domains
 SEPARATORS = "|;,~^"
 """Between several labels: the first that no label contains."""
 
+CHECKED = "checked"
+"""The column that says `yes` where a person has looked. A table has it only after the first corrections."""
 
-def table(labelled: Labelled, suspects: Sequence[Suspect], folder: Path) -> bytes:
-    """The CSV file, with the most suspicious image first. Its paths start at this folder."""
-    columns, separator = _columns(labelled), _separator(labelled)
-    lines = [BYTE_ORDER_MARK + csv_line(["path", _label_column(labelled), "suggestion", "suspicion", *columns])]
+OWN_COLUMNS = {"path", "label", "labels", "suggestion", "suspicion", "domain", "client", "group", "split", CHECKED}
+
+
+def table(
+    labelled: Labelled,
+    suspects: Sequence[Suspect],
+    folder: Path,
+    checked: Collection[int] = (),
+    left_out: Sequence[Path] = (),
+) -> bytes:
+    """The CSV file, with the most suspicious image first. Its paths start at this folder.
+
+    checked: the places of the images that a person has checked. left_out: files that a person has given no label.
+    """
+    columns, separator = dict(_columns(labelled)), separator_of(labelled)
+    if checked or left_out:
+        columns[CHECKED] = ["yes" * (place in checked) for place in range(len(labelled.images))]
+    rows: list[list[Cell]] = [["path", _label_column(labelled), "suggestion", "suspicion", *columns]]
     for suspect in suspects:
-        path, labels = _path_text(suspect.path, folder), separator.join(suspect.labels)
+        suggestion = "" if suspect.place in checked else _suggestion(suspect, separator)
         names = [values[suspect.place] for values in columns.values()]
-        cells: list[Cell] = [path, labels, _suggestion(suspect, separator), suspect.points, *names]
-        lines.append(csv_line(cells, is_read_back=True))
-    return "".join(lines).encode(errors="backslashreplace")
+        rows.append(
+            [path_cell(suspect.path, folder), separator.join(suspect.labels), suggestion, suspect.points, *names]
+        )
+    rows += [[path_cell(path, folder), *[""] * (len(rows[0]) - 2), "yes"] for path in left_out]
+    return encoded(rows)
+
+
+def encoded(rows: Iterable[Iterable[Cell]]) -> bytes:
+    """A CSV file that is safe in a spreadsheet."""
+    text = BYTE_ORDER_MARK + "".join(csv_line(cells, is_read_back=True) for cells in rows)
+    return text.encode(errors="backslashreplace")
 
 
 def data_params(labelled: Labelled, file: str) -> dict[str, object]:
@@ -33,7 +57,7 @@ def data_params(labelled: Labelled, file: str) -> dict[str, object]:
     if labelled.images.groups:
         params["columns"] = {"group": "group"}
     if labelled.images.objective == "multi_label":
-        params["separator"] = _separator(labelled)
+        params["separator"] = separator_of(labelled)
     if labelled.images.is_val_added:
         params["complete_split"] = True
     return params
@@ -43,9 +67,11 @@ def _label_column(labelled: Labelled) -> str:
     return "labels" if labelled.images.objective == "multi_label" else "label"
 
 
-def _separator(labelled: Labelled) -> str:
+def separator_of(labelled: Labelled) -> str:
+    """What stands between several labels. A table that is written again keeps its separator."""
     used = set("".join(labelled.images.classes))
-    return next((separator for separator in SEPARATORS if separator not in used), "\n")
+    preferred = sorted(SEPARATORS, key=lambda separator: separator != labelled.data.params.get("separator"))
+    return next((separator for separator in preferred if separator not in used), "\n")
 
 
 def _columns(labelled: Labelled) -> Mapping[str, Sequence[str]]:
@@ -66,7 +92,8 @@ def _suggestion(suspect: Suspect, separator: str) -> str:
     return separator.join(suspect.suggested) or "(no label)"
 
 
-def _path_text(path: Path, folder: Path) -> str:
+def path_cell(path: Path, folder: Path) -> str:
+    """The path of an image as a table in this folder has it."""
     try:
         text = Path(_way(folder, path.parent), path.name).as_posix()
     except ValueError:  # on another drive of Windows

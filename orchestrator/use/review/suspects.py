@@ -30,6 +30,15 @@ from quorate.workers.plugins import load
 FEWEST_UNITS = 5
 """With fewer patients, groups or single images, a class may look suspicious only because it is rare."""
 
+SMALLEST_GAP = 0.05
+"""Limits the stretching for a class that the features do not show, whose scores are only noise."""
+
+SMALLEST_DEVIATION = 0.1
+"""As a share of the gap. It keeps the border away from scores that hardly vary."""
+
+SLIGHT = 0.02
+"""The least suspicion of a doubted label: 51 points."""
+
 
 def model_for(labelled: Labelled, backbone: str | None = None) -> Model:
     """The model that encodes the images: that of their experiment, or else the one that `quorate init` would write.
@@ -75,20 +84,46 @@ def suspects(labelled: Labelled, features: torch.Tensor) -> list[Suspect]:
     images, labels = labelled.images, labelled.labels
     y = torch.tensor([[name in own for name in images.classes] for own in labels])
     scores = left_out_scores(features, y.float(), torch.from_numpy(labelled.units))
-    suspicion, suggested = judged(scores, y, has_several_labels=images.objective == "multi_label")
-    values, rows = suspicion.tolist(), suggested.tolist()
+    margins, suggested = judged(scores, y, has_several_labels=images.objective == "multi_label")
+    values, rows, doubts = margins.tolist(), suggested.tolist(), (suggested != y).any(dim=1).tolist()
+    suspicion = [max(v, SLIGHT) if is_doubted else min(v, 0.0) for v, is_doubted in zip(values, doubts, strict=True)]
     return [
-        Suspect(i, images.paths[i], tuple(labels[i]), tuple(compress(images.classes, rows[i])), values[i])
-        for i in suspicion.argsort(descending=True, stable=True).tolist()
+        Suspect(i, images.paths[i], tuple(labels[i]), tuple(compress(images.classes, rows[i])), suspicion[i])
+        for i in sorted(range(len(values)), key=lambda i: (not doubts[i], -values[i]))
     ]
 
 
 def judged(scores: torch.Tensor, y: torch.Tensor, *, has_several_labels: bool) -> tuple[torch.Tensor, torch.Tensor]:
-    """The suspicion of each image (N,), and the labels that the scores suggest (N, K). y: its labels, bool (N, K)."""
-    if has_several_labels:
-        return torch.where(y, 1 - 2 * scores, 2 * scores - 1).amax(dim=1), scores > 0.5
+    """By how much another answer beats each label (N,), and the suggested labels (N, K). y: the labels, bool (N, K).
+
+    Suggestions ignore how common a class is. The margin does not, because a rare class collects more wrong labels.
+    """
+    even = evened(scores, y)
+    if has_several_labels:  # both must object, or the doubts of many rare labels would add up to nearly all images
+        is_doubted = ((scores > 0.5) != y) & ((even > 0.5) != y)
+        return torch.where(y, 1 - 2 * scores, 2 * scores - 1).amax(dim=1), y ^ is_doubted
     rival = scores.masked_fill(y, -torch.inf).amax(dim=1)
-    return rival - scores[y], torch.arange(y.shape[1]) == scores.argmax(dim=1, keepdim=True)
+    return rival - scores[y], torch.arange(y.shape[1]) == even.argmax(dim=1, keepdim=True)
+
+
+def evened(scores: torch.Tensor, y: torch.Tensor) -> torch.Tensor:
+    """The scores of each class, stretched so that its images lie 1 above the others, and 0.5 divides them fairly.
+
+    Regression draws a score towards the share of its class, so a rare class would lose even on its own images.
+    The border is as many deviations from the mean of its images as from that of the others.
+    """
+    (high, above), (low, below) = _mean_and_deviation(scores, y), _mean_and_deviation(scores, ~y)
+    gap = (high - low).clamp(min=SMALLEST_GAP)
+    above, below = (deviation.maximum(SMALLEST_DEVIATION * gap) for deviation in (above, below))
+    border = (high * below + low * above) / (above + below)
+    can_tell = torch.minimum(y.sum(dim=0), (~y).sum(dim=0)) >= FEWEST_UNITS
+    return torch.where(can_tell, 0.5 + (scores - border) / gap, scores)
+
+
+def _mean_and_deviation(scores: torch.Tensor, chosen: torch.Tensor) -> tuple[torch.Tensor, torch.Tensor]:
+    """Of the chosen scores of each class. The mean absolute deviation suffers little from a few wrong labels."""
+    mean = (scores * chosen).sum(dim=0) / chosen.sum(dim=0)
+    return mean, ((scores - mean).abs() * chosen).sum(dim=0) / chosen.sum(dim=0)
 
 
 def warnings(labelled: Labelled) -> Iterator[str]:

@@ -1,0 +1,88 @@
+"""Lets an experiment or a site.yaml read the table of a review. Comments and all other keys stay as they are."""
+
+import os
+import shutil
+from collections.abc import Mapping
+from contextlib import suppress
+from pathlib import Path
+from typing import Any
+
+import yaml
+
+from quorate.infra import files
+from quorate.infra.formats.text_encoding import marked_encoding
+from quorate.infra.formats.yaml_files import parse, read_mapping
+from quorate.schemas.errors import ConfigError
+
+
+def lines(params: Mapping[str, object]) -> list[str]:
+    """The two keys of `data` that name a table."""
+    return ["name: csv", f"params: {_flow(params)}"]
+
+
+def names_table(file: Path, table: Path) -> bool:
+    """Whether a file reads this table. Raises ConfigError."""
+    match read_mapping(file):
+        case {"data": {"params": {"file": str(named)}}}:
+            return (file.parent / named).resolve() == table.resolve()
+    return False
+
+
+def replace_in(file: Path, params: Mapping[str, object]) -> bool:
+    """Write these keys into a file, and keep the old ones as comments. False if it has them. Raises ConfigError."""
+    values = read_mapping(file)
+    wanted = values | {"data": {**values.get("data", {}), "name": "csv", "params": dict(params)}}
+    if wanted == values:
+        return False
+    hint = f"write this into its section `data`: {', '.join(lines(params))}"
+    try:
+        data = file.read_bytes()
+        text = _edited(data.decode(marked_encoding(data) or "utf-8").replace("\r\n", "\n"), wanted["data"])
+        if not _means(text, wanted):
+            raise ConfigError(f"cannot change {file} safely", hint=hint)
+        files.write_whole(file.resolve(), text.encode(), _move_with_mode)
+    except OSError as e:
+        raise ConfigError(f"cannot write {file}: {e.strerror}", hint=hint) from None
+    return True
+
+
+def _edited(text: str, data: Mapping[str, Any]) -> str:
+    root: Any = parse(text, "")[1]
+    section = next((value for key, value in root.value if key.value == "data"), None)
+    if section is None:
+        return text
+    if section.flow_style:
+        start, end = section.start_mark.index, section.end_mark.index
+        before = "".join(f"# {line}\n" for line in f"before the review, data: {text[start:end]}".splitlines())
+        return f"{text[:start]}{_flow(data)}{text[end:].rstrip()}\n{before}"
+    rows, first = text.split("\n"), section.value[0][0].start_mark
+    indent = " " * first.column
+    for key, value in section.value:
+        if key.value in ("name", "params"):
+            for number in range(key.start_mark.line, _last_line(value) + 1):
+                rows[number] = f"{indent}# {rows[number].removeprefix(indent)}"
+    rows[first.line : first.line] = [indent + line for line in lines(data["params"])]
+    return "\n".join(rows)
+
+
+def _last_line(node: Any) -> int:
+    """A block ends only where the next key begins, so its last value tells."""
+    if isinstance(node, yaml.CollectionNode) and not node.flow_style:
+        return _last_line(node.value[-1][1] if isinstance(node, yaml.MappingNode) else node.value[-1])
+    return int(node.end_mark.line - (node.end_mark.column == 0))
+
+
+def _means(text: str, values: Mapping[str, Any]) -> bool:
+    with suppress(ConfigError):
+        return bool(parse(text, "")[0] == values)
+    return False
+
+
+def _flow(values: Mapping[str, object]) -> str:
+    return yaml.safe_dump(values, default_flow_style=True, sort_keys=False, allow_unicode=True, width=2**20).strip()
+
+
+def _move_with_mode(new: str, old: str | Path) -> None:
+    """A worker may read the file as another user."""
+    shutil.copymode(old, new)
+    os.replace(new, old)

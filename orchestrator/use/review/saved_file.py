@@ -1,0 +1,98 @@
+"""Finds the file that the page has saved, and takes its answers into the table.
+
+It has the columns `path` and `label`: a row for each label of a checked image, and an empty label if it has none.
+Its paths start at the folder of the table, wherever the browser has put it.
+"""
+
+import glob
+import hashlib
+import os
+import re
+from collections import Counter
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+
+from quorate.infra.formats.safe_csv import without_marks
+from quorate.orchestrator.discovery.labelled import Labelled
+from quorate.orchestrator.use.review.checked import Row, file_key, labels_in, read_rows
+from quorate.orchestrator.use.review.corrections import CHECKED, encoded, path_cell, separator_of
+from quorate.schemas.errors import ConfigError, DataError
+from quorate.workers.data.image_tables import parse_cell
+
+
+@dataclass(frozen=True)
+class Merged:
+    """The new content of the table, and the numbers of images by their answers."""
+
+    table: bytes
+    kept: int
+    changed: int
+    left_out: int
+
+
+def stem_for(table: Path) -> str:
+    """How the name of a saved file begins. It differs between projects, which share the folder of downloads."""
+    name = re.sub(r"[^a-zA-Z0-9_-]+", "-", table.stem).strip("-")[:60] or "review"
+    return f"{name}-checked-{hashlib.sha256(os.fsencode(table.resolve())).hexdigest()[:8]}"
+
+
+def newest(table: Path) -> Path:
+    """The file that was saved last, after the page was written. Browsers number a name that is taken.
+
+    Raises ConfigError.
+    """
+    page, stem, downloads = table.with_suffix(".html"), stem_for(table), _downloads()
+    written = page.stat().st_mtime if page.exists() else 0
+    found = [file for folder in (downloads, table.parent, Path()) for file in folder.glob(f"{glob.escape(stem)}*.csv")]
+    if recent := [file for file in found if file.is_file() and file.stat().st_mtime >= written]:
+        return max(recent, key=lambda file: file.stat().st_mtime)
+    what = f"{found[0]} is older than the page" if found else f"there is no {stem}.csv here or in {downloads}"
+    raise ConfigError(what, hint=f"press Save on {page}, or name the file with --saved")
+
+
+def merged(table: Path, saved: Path, labelled: Labelled) -> Merged:
+    """The table with the saved answers, and otherwise as it is. Raises DataError."""
+    header, rows = read_rows(table, table.parent)
+    answers, counts = _answers(saved, table, rows, labelled), Counter[str]()
+    added, separator = [] if CHECKED in header else [CHECKED], separator_of(labelled)
+    lines = [[*header, *added]]
+    for row in rows:
+        cells = [path_cell(row.path, table.absolute().parent), *map(without_marks, row.cells[1:]), *[""] * len(added)]
+        if (labels := answers.get(file_key(row.path))) is not None:
+            is_left_out = not labels and header[1] == "label"
+            counts["left out" if is_left_out else "kept" if labels == set(labels_in(row, labelled)) else "changed"] += 1
+            cells[1], cells[lines[0].index(CHECKED)] = separator.join(sorted(labels)), "yes"
+            if "suggestion" in header:
+                cells[header.index("suggestion")] = ""
+        lines.append(cells)
+    return Merged(encoded(lines), counts["kept"], counts["changed"], counts["left out"])
+
+
+def _answers(saved: Path, table: Path, rows: list[Row], labelled: Labelled) -> dict[str, set[str]]:
+    """The labels of each checked file. Raises DataError."""
+    header, given = read_rows(saved, table.parent)
+    if header != ["path", "label"] or not given:
+        raise DataError(f"{saved} has no answers from the page of a review", hint="name the file that Save writes")
+    listed, answers = {file_key(row.path) for row in rows}, dict[str, set[str]]()
+    for row in given:
+        if file_key(row.path) not in listed:
+            raise DataError(f"{row.at}{table} has no row for {row.cells[0]}", hint="is the file from another review?")
+        labels = answers.setdefault(file_key(row.path), set())
+        labels.update([parse_cell("label", row.cells[1], row.at)] if row.cells[1] else [])
+        if not labels <= set(labelled.images.classes):
+            raise DataError(f"{row.at}{row.cells[1]!r} is not a class of the images", hint="save on the page again")
+        if len(labels) > 1 and labelled.images.objective == "single_label":
+            raise DataError(f"{row.at}{row.cells[0]} has a second label", hint="save on the page again")
+    if not saved.read_bytes().endswith(b"\n"):  # a row that is cut after its comma would leave the image out
+        raise DataError(f"{saved} ends within a row", hint="save on the page again")
+    return answers
+
+
+def _downloads() -> Path:
+    """Where browsers save. Linux names that folder in the user's language."""
+    with suppress(OSError, ValueError):
+        text = (Path.home() / ".config/user-dirs.dirs").read_text(encoding="utf-8")
+        if match := re.search(r'^XDG_DOWNLOAD_DIR="(.+)"', text, re.MULTILINE):
+            return Path(match[1].replace("$HOME", str(Path.home())))
+    return Path.home() / "Downloads"

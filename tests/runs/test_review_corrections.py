@@ -1,0 +1,160 @@
+"""`quorate review --apply` takes what the page has saved, and later rounds add to it."""
+
+import csv
+import json
+import os
+import re
+from pathlib import Path
+
+import pytest
+import yaml
+
+from quorate.infra.formats.yaml_files import read_mapping
+from quorate.orchestrator.discovery.labelled import read_labelled
+from quorate.orchestrator.discovery.reading import Choices
+from quorate.orchestrator.use.review import data_section, saved_file
+from quorate.schemas.errors import ConfigError, DataError
+from tests.support.api_experiments import TOY, asked
+from tests.support.site_federation import command, site_in
+from tests.support.toys import paint
+
+WRONG, FIRST, SECOND = "images/flat/blue/x.png", "images/flat/green/000.png", "images/noisy/green/001.png"
+
+
+@pytest.fixture(autouse=True)
+def images(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("HOME", str(tmp_path))
+    paint(tmp_path / "images", domains=("flat", "noisy"))
+    Path("images/flat/amber/001.png").rename(WRONG)
+    site_in(tmp_path)
+
+
+def review(source, *words):
+    done = command("review", source, "--to", "found", "--backbone", TOY, *words)
+    assert done.exit_code == 0, done.output or done.exception
+    return done
+
+
+def save(text, ending="", folder="Downloads"):
+    file = Path(folder, f"{saved_file.stem_for(Path('found.csv'))}{ending}.csv")
+    file.parent.mkdir(exist_ok=True)
+    file.write_text(f"path,label\n{text}", encoding="utf-8-sig")
+    return file
+
+
+def labels_of(source):
+    found = read_labelled(Path(source), Choices(), Path("cache"))
+    return {os.path.relpath(path): own[0] for path, own in zip(found.images.paths, found.labels, strict=True)}
+
+
+def on_the_page():
+    data = re.search(r'id="data">(.*?)</script>', Path("found.html").read_text(encoding="utf-8"))[1]
+    return {image["cell"] for image in json.loads(data)["images"]}
+
+
+def test_a_site_reads_the_corrections_of_two_rounds_and_is_not_asked_again():
+    expected = labels_of("site.yaml") | {WRONG: "amber"}
+    del expected[FIRST]
+    review("site.yaml")
+    os.utime(save(f"{WRONG},green\n"), (0, Path("found.html").stat().st_mtime))
+    save(f"{WRONG},amber\n{FIRST},\n", " (1)")
+    said = review("site.yaml", "--apply").stdout
+    assert "0 kept, 1 changed, 1 left out" in said and "restart" in said and not Path("runs").exists()
+    assert labels_of("site.yaml") == expected
+    review("site.yaml")
+    assert on_the_page() == expected.keys() - {WRONG}
+    assert "older than the page" in str(command("review", "site.yaml", "--to", "found", "--apply").exception)
+    review("site.yaml", "--apply", "--saved", str(save(f"{SECOND},blue\n", folder="elsewhere")))
+    assert labels_of("site.yaml") == expected | {SECOND: "blue"}
+    for source in ("images", "site.yaml", "found.csv"):
+        review(source)
+        assert on_the_page() == expected.keys() - {WRONG, SECOND}
+        assert labels_of("site.yaml") == expected | {SECOND: "blue"}
+
+
+@pytest.mark.slow
+def test_a_folder_trains_with_one_command_and_a_later_round_finds_its_new_images():
+    review("images")
+    save(f"{WRONG},amber\n")
+    review("images", "--apply", "--set", "rounds.versions=1", "--set", f"model={TOY}")
+    assert labels_of("found.yaml")[WRONG] == "amber" and Path("runs/found/report.json").exists()
+    assert data_section.names_table(Path("found.yaml"), Path("found.csv"))
+    Path("images/flat/green/new.png").write_bytes(Path(FIRST).read_bytes())
+    review("images")
+    assert "images/flat/green/new.png" in on_the_page() and labels_of("found.yaml")[WRONG] == "amber"
+
+
+def test_another_experiment_with_the_name_of_the_table_stays_as_it_is():
+    Path("found.yaml").write_text(text := yaml.safe_dump(asked()))
+    review("images")
+    save(f"{WRONG},amber\n")
+    assert "reads other data" in str(command("review", "images", "--to", "found", "--apply").exception)
+    assert Path("found.yaml").read_text() == text
+
+
+def test_a_new_name_for_the_table_keeps_the_checked_images():
+    review("site.yaml")
+    save(f"{WRONG},blue\n")
+    review("site.yaml", "--apply")
+    assert "0 of 59 labels, besides 1" in command("review", "site.yaml", "--backbone", TOY).stdout
+    with open("site-review.csv", encoding="utf-8-sig") as file:
+        assert [(row["path"], row["suggestion"]) for row in csv.DictReader(file) if row["checked"]] == [(WRONG, "")]
+
+
+def test_a_wrong_saved_file_changes_nothing():
+    review("site.yaml")
+    before = Path("found.csv").read_bytes(), Path("site.yaml").read_bytes()
+    error = command("review", "site.yaml", "--to", "found", "--apply").exception
+    assert isinstance(error, ConfigError) and "press Save" in str(error)
+    for text, message in {
+        "": "no answers",
+        "other.png,amber\n": "has no row for other.png",
+        f"{WRONG},red\n": "not a class",
+        f"{WRONG},amber\n{WRONG},blue\n": "second label",
+        f"{WRONG},": "ends within a row",
+        WRONG: "1 cells for 2 columns",
+        f"{WRONG},{'a' * 10**6}\n": "row 2",
+    }.items():
+        save(text)
+        error = command("review", "site.yaml", "--to", "found", "--apply").exception
+        assert isinstance(error, DataError) and message in str(error)
+    assert (Path("found.csv").read_bytes(), Path("site.yaml").read_bytes()) == before
+
+
+def test_the_folder_of_downloads_may_have_another_name():
+    Path(".config").mkdir()
+    Path(".config/user-dirs.dirs").write_text('XDG_DOWNLOAD_DIR="$HOME/Téléchargements"\n', encoding="utf-8")
+    file = save("", folder="Téléchargements")
+    assert saved_file.newest(Path("found.csv")) == file.absolute()
+
+
+@pytest.mark.parametrize("file", ["mine.yaml", "site.yaml"])
+def test_the_printed_lines_name_the_table_from_the_folder_of_the_file(file):
+    data, file = {"params": {"root": "../images"}}, Path("project", file)
+    values = asked(data=data) if file.name == "mine.yaml" else {"data": data, "plugins": [TOY]}
+    file.parent.mkdir()
+    file.write_text(yaml.safe_dump(values))
+    said = review(str(file)).stdout
+    file.write_text(yaml.safe_dump(values | yaml.safe_load(said[said.index("  data:") :])))
+    assert labels_of(file) == labels_of("images")
+
+
+@pytest.mark.parametrize(
+    "data",
+    [
+        "data: {params: {root: old}, hold_out: [a]}",
+        "data: {name: folder,\n  params: {root: old}, hold_out: [a]}",
+        "data:\r\n    params:\r\n        root: old\r\n        layout:\r\n        - '*'\r\n    hold_out: [a]",
+        "data:  # mine\n  hold_out: [a]\n  name: folder  # why\n  params: {root: old,\n    layout: ['*']}",
+    ],
+)
+def test_only_the_source_of_the_data_changes_in_a_file(data):
+    (file := Path("mine.yaml")).write_text(f"name: mine  # first\n{data}\n# second\nmethod: logistic")
+    file.chmod(0o640)
+    params = {"file": "a: b.csv", "separator": "|"}
+    assert data_section.replace_in(file, params) and not data_section.replace_in(file, params)
+    data = {"name": "csv", "params": params, "hold_out": ["a"]}
+    assert read_mapping(file) == {"name": "mine", "data": data, "method": "logistic"}
+    assert all(kept in file.read_text() for kept in ("# first", "\n# second", "root: old"))
+    assert file.stat().st_mode & 0o777 == 0o640
