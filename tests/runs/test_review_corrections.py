@@ -15,6 +15,7 @@ from quorate.orchestrator.discovery.reading import Choices
 from quorate.orchestrator.use.review import data_section, saved_file
 from quorate.schemas.errors import ConfigError, DataError
 from tests.support.api_experiments import TOY, asked
+from tests.support.formats import assert_recorded
 from tests.support.site_federation import command, site_in
 from tests.support.toys import paint
 
@@ -97,6 +98,7 @@ def test_a_new_name_for_the_table_keeps_the_checked_images():
     review("site.yaml")
     save(f"{WRONG},blue\n")
     review("site.yaml", "--apply")
+    assert_recorded("commands.txt", "review site.yaml --apply", Path("found.csv").read_text("utf-8-sig").split()[:1])
     assert "0 of 59 labels, besides 1" in command("review", "site.yaml", "--backbone", TOY).stdout
     with open("site-review.csv", encoding="utf-8-sig") as file:
         assert [(row["path"], row["suggestion"]) for row in csv.DictReader(file) if row["checked"]] == [(WRONG, "")]
