@@ -1,6 +1,7 @@
 """The labels of a table for a command that relies on them: never a model's answers, and in the form of the model's."""
 
 import re
+import shlex
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -81,10 +82,10 @@ def check_truth(decision: Decision, source: Path, choices: Choices, known: Seque
         rivals = [_answer(table, i) for i in _rivals(table, table.target, [*known, *trial.images.classes])]
         if table.has_answers(table.target):
             message = f"{file}: the column {table.sheet.header[table.target]!r} seems to hold the answers of a model"
-            ways = [str(option) for option, _ in rivals] or ["--column label=NAME"]
+            ways = [f"{option} ({gives})" for option, gives in rivals] or ["--column label=NAME (add one if needed)"]
             hint = f"name the column with the true labels: {' or '.join(ways)}"
-            hint += f"; or leave the table out: --exclude {file.name}" if source.is_dir() else ""
-            raise DataError(message, hint=f"{hint}; if you have checked these answers: {own[0]}")
+            hint += f" or leave the table out: --exclude {shlex.quote(file.name)}" if source.is_dir() else ""
+            raise DataError(message, hint=f"{hint} or, if you have checked these answers, take them: {own[0]}")
         if rivals:
             raise Question(f"{file}: which column has the true labels?", [own, *rivals])
     if others := list(_contradicting(decision)):

@@ -1,5 +1,6 @@
 """`evaluate`, `review` and `adapt` say where their labels came from, and ask if that is not clear."""
 
+import re
 import shlex
 from pathlib import Path
 
@@ -72,6 +73,8 @@ def test_the_answers_of_a_model_are_not_taken_for_the_truth(models, images, head
     answers = zip(images, models[0].predict(list(images)), strict=True)
     rows = [(path, name, 0.9, OTHER[name] if i % 5 == 0 else name) for i, (path, name) in enumerate(answers)]
     assert f"--column label={truth}" in refusals(models[0], write("checked.csv", header, rows))
+    with pytest.raises(DataError, match=re.escape(f"columns={{'label': '{truth}'}}")):
+        quorate.evaluate(models[0], "checked.csv")
     found = quorate.evaluate(models[0], "checked.csv", columns={"label": truth})
     assert found.accuracy == 24 / 30 and f"from the column '{truth}' of checked.csv" in " ".join(found.notes)
 
