@@ -112,7 +112,7 @@ class SelfAttention(nn.Module):
 
     def forward(self, tokens: torch.Tensor, *_: object, **__: object) -> tuple[torch.Tensor, None]:
         """(B, T, W) -> (B, T, W). An image tower passes the tokens as keys and values too, and has no mask."""
-        query, key, value = self.in_proj(tokens).unflatten(2, (3, self.heads, -1)).permute(2, 0, 3, 1, 4)
+        query, key, value = self.in_proj(tokens).view(*tokens.shape[:2], 3, self.heads, -1).permute(2, 0, 3, 1, 4)
         heads = functional.scaled_dot_product_attention(query, key, value)
         return self.out_proj(heads.transpose(1, 2).flatten(2)), None
 
