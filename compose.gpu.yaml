@@ -4,7 +4,7 @@
 # a reservation that cannot be met stops `docker compose up`.
 services:
   worker:
-    image: ${QUORATE_GPU_IMAGE:-${QUORATE_IMAGE:-quorate:local}-cuda} # the other services keep the small image
+    image: ${GPU_IMAGE:-${QUORATE_IMAGE:-quorate:local}-cuda} # the other services keep the small image
     build:
       context: .
       dockerfile: infra/deploy/Dockerfile

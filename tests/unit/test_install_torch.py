@@ -198,6 +198,6 @@ def test_only_services_with_a_gpu_build_the_cuda_image_and_it_has_its_own_tag(fi
     for service in yaml.safe_load(file.read_text())["services"].values():
         if service.get("deploy", {}).get("resources", {}).get("reservations", {}).get("devices"):
             assert service["build"]["args"]["TORCH_BUILD"] == "cuda"
-            assert service["image"] == "${QUORATE_GPU_IMAGE:-${QUORATE_IMAGE:-quorate:local}-cuda}"
+            assert service["image"] == "${GPU_IMAGE:-${QUORATE_IMAGE:-quorate:local}-cuda}"
         elif "build" in service:
             assert service["build"]["args"]["TORCH_BUILD"] == "${TORCH_BUILD:-auto}"
