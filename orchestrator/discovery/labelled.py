@@ -148,14 +148,14 @@ def _discovered(
     trial = decision.trial
     if _may_be_one_class(trial, known) and (single := _of_one_class(source, choices, known)):
         return single
-    check_truth(decision, source, choices, known)
+    contradictions = list(check_truth(decision, source, choices, known))
     unused = unused_tables(source, trial.data, choices.exclude, trial.reading.tables)
     for table in tables_of(trial.data)[:1]:
         if objective and (reading := in_form(trial.reading, table, choices, cache, objective, classes=known)):
             trial = _for_testing(reading, choices, cache)
     doubts = [f"warning: {doubt.text}" for doubt in trial.doubts if doubt.kind in MISREADINGS]
     notes = [note for note in trial.reading.notes if not note.startswith("groups: ")]  # `origins` names them
-    return Labelled(trial.images, trial.data, notes=(*unused, *notes, *doubts))
+    return Labelled(trial.images, trial.data, notes=(*unused, *notes, *doubts, *contradictions))
 
 
 def _chosen(source: Path, choices: Choices, cache: Path) -> Decision:

@@ -56,6 +56,10 @@ class ReadTable:
         is_of_predict = {"class", "probability"} <= set(names) and OF_PREDICT.fullmatch(names[column])
         return bool(is_of_predict or ANSWERS.search(names[column]))
 
+    def is_called_true(self, column: int) -> bool:
+        """Whether the header says that a column has the true labels."""
+        return bool(TRUTH.search(plain(self.sheet.header[column])))
+
 
 def tables_of(data: Data) -> list[ReadTable]:
     """The tables that list the images; none for folders. Raises DataError."""
@@ -70,8 +74,11 @@ def tables_of(data: Data) -> list[ReadTable]:
     return found
 
 
-def check_truth(decision: Decision, source: Path, choices: Choices, known: Sequence[str]) -> None:
-    """Refuse labels that the user has not chosen, if they are a model's or others contradict them. Raises DataError."""
+def check_truth(decision: Decision, source: Path, choices: Choices, known: Sequence[str]) -> Iterator[str]:
+    """Warnings for labels that the user has not chosen and that others contradict.
+
+    Raises DataError if they seem to be a model's answers, or if the name of another column says that it is the truth.
+    """
     if choices.columns.keys() & TARGETS:
         return
     trial = decision.trial
@@ -79,18 +86,22 @@ def check_truth(decision: Decision, source: Path, choices: Choices, known: Seque
         if table.target is None:
             continue
         file, own = table.sheet.file, _answer(table, table.target)
-        rivals = [_answer(table, i) for i in _rivals(table, table.target, [*known, *trial.images.classes])]
+        columns = list(_rivals(table, table.target, [*known, *trial.images.classes]))
+        rivals = [_answer(table, i) for i in columns]
         if table.has_answers(table.target):
             message = f"{file}: the column {table.sheet.header[table.target]!r} seems to hold the answers of a model"
             ways = [f"{option} ({gives})" for option, gives in rivals] or ["--column label=NAME (add one if needed)"]
             hint = f"name the column with the true labels: {' or '.join(ways)}"
             hint += f" or leave the table out: --exclude {shlex.quote(file.name)}" if source.is_dir() else ""
             raise DataError(message, hint=f"{hint} or, if you have checked these answers, take them: {own[0]}")
-        if rivals:
+        if any(map(table.is_called_true, columns)) and not table.is_called_true(table.target):
             raise Question(f"{file}: which column has the true labels?", [own, *rivals])
-    if others := list(_contradicting(decision)):
-        own = (Option.of(trial.reading.option), "the likeliest")
-        raise Question(f"{source}: which labels are the true ones?", [own, *others])
+        for option, _ in rivals:
+            yield f"warning: another column gives some images other classes; if it has the true ones, add {option}"
+    for option, difference in _contradicting(decision):
+        other = option.table or "the folders"
+        cure = "name that table in place of the folder" if option.table else f"add {option}"
+        yield f"warning: the class from {other} {difference}; if that is the true one, {cure}"
 
 
 def _answer(table: ReadTable, column: int) -> Answer:
@@ -106,7 +117,7 @@ def _rivals(table: ReadTable, target: int, classes: Sequence[str]) -> Iterator[i
         if not name or column in table.roles.places.values() or table.has_answers(column):
             continue
         cells = list(map(_names, sheet.values(column)))
-        filled, is_named = [cell for cell in cells if cell], label_rank(name) or TRUTH.search(plain(name))
+        filled, is_named = [cell for cell in cells if cell], label_rank(name) or table.is_called_true(column)
         shared = known if is_named else {word for word in known if not (word.isdecimal() or word in FLAGS)}
         has_classes = 2 * sum(not shared.isdisjoint(cell) for cell in filled) > len(filled)
         differs = any(cell and cell != label for cell, label in zip(cells, labels, strict=True))

@@ -66,7 +66,7 @@ def refusals(model, source):
     [
         ("image,class,probability,truth", "truth"),
         ("file,predicted_label,score,true_label", "true_label"),
-        ("path,label,score,pathologist", "pathologist"),
+        ("path,label,score,ground_truth", "ground_truth"),
     ],
 )
 def test_the_answers_of_a_model_are_not_taken_for_the_truth(models, images, header, truth):
@@ -93,11 +93,24 @@ def test_the_table_of_predict_does_not_replace_class_folders(models, images):
     )
 
 
-def test_a_table_that_contradicts_the_folders_is_asked_about(models, images):
+def test_a_table_that_contradicts_the_folders_is_used_with_a_warning(models, images):
     rows = [(path.relative_to("new"), OTHER[name] if i < 3 else name) for i, (path, name) in enumerate(images.items())]
     write("new/labels.csv", "path,label", rows)
-    said = refusals(models[0], "new")
-    assert "labels.csv in place of the folder" in said and "--layout '{class}/*' (differs for 3 images)" in said
+    notes = quorate.evaluate(models[0], "new").notes
+    assert notes[1].startswith("classes from the column 'label' of new/labels.csv")
+    assert any(re.match("warning: .* the folders differs for 3 images; .*add --layout", note) for note in notes)
+    write("new/old.csv", "path,label", [(path, OTHER[name]) for path, name in rows])
+    said = " ".join(quorate.evaluate(models[0], "new").notes)
+    assert re.search(r"old\.csv differs for \d+ images; if that is the true one, name that table", said)
+
+
+@pytest.mark.parametrize("header", ["path,label,pathologist", "path,true_label,actual"])
+def test_a_second_column_of_classes_is_named_in_a_warning(models, images, header):
+    answers = zip(images, models[0].predict(list(images)), strict=True)
+    table = write("two.csv", header, [(path, name, OTHER[name]) for path, name in answers])
+    found = quorate.evaluate(models[0], table)
+    assert found.accuracy == 1
+    assert any(re.match(f"warning: another column .*{header.split(',')[2]}", note) for note in found.notes)
 
 
 def test_columns_that_cannot_be_the_truth_need_no_question(models, images):
