@@ -2,6 +2,7 @@
 
 import os
 import shlex
+from collections.abc import Iterator
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -10,7 +11,6 @@ import click
 from quorate.infra import files, logs, settings
 from quorate.orchestrator.api.starting_message import print_starting
 from quorate.orchestrator.cli._reading_options import READING, take_choices
-from quorate.orchestrator.cli.init import init
 from quorate.orchestrator.cli.options import FILE, SET
 from quorate.orchestrator.cli.run import run
 from quorate.orchestrator.formatting import counted, path_text, plain, print_error
@@ -20,6 +20,7 @@ if TYPE_CHECKING:
     import torch
 
     from quorate.orchestrator.discovery.labelled import Labelled
+    from quorate.orchestrator.discovery.reading import Choices
     from quorate.orchestrator.use.review.checked import Progress
 
 _NOT_REPEATED = ("images", "to", "force", "pictures")
@@ -50,27 +51,25 @@ def review(images: Path, to: Path | None, force: bool, pictures: int, backbone: 
     from quorate.orchestrator.discovery.labelled import read_labelled  # noqa: PLC0415
     from quorate.orchestrator.discovery.new_experiment import run_name  # noqa: PLC0415
     from quorate.orchestrator.monitoring._encoding_status import showing_encoding  # noqa: PLC0415
-    from quorate.orchestrator.use.review import checked, suspects  # noqa: PLC0415
+    from quorate.orchestrator.use.review import checked, guards  # noqa: PLC0415
 
     logs.setup("error")
-    name, cache = run_name(images), settings.read().cache
+    name, choices = run_name(images), take_choices(options)
     table = _table(to or Path(f"{name}-review"))
     if not (force or options["apply"]):
         checked.check_replaceable(table)
     with showing_encoding():
-        labelled = read_labelled(images, take_choices(options), cache)
-        progress = checked.progress_of(labelled, None if force else table)
-        if not options["apply"]:
-            suspects.check_enough(progress.labelled)
-            labelled, features = suspects.with_features(
-                progress.labelled, suspects.model_for(labelled, backbone), cache
-            )
+        labelled = read_labelled(images, choices, settings.read().cache)
+    progress = checked.progress_of(labelled, None if force else table)
     if options["apply"]:
-        _apply(progress.labelled, table, options["saved"])
-        _train(progress.labelled, images, table, backbone, options["overrides"])
+        saved = _saved_file(table, options["saved"])
+        guards.check_unchanged(labelled, images, table, saved)
+        file = _apply(progress.labelled, images, table, saved, choices=choices, backbone=backbone)
+        _train(labelled, file, backbone, options["overrides"])
     else:
-        _write_review(name, labelled, features, progress, table=table, pictures=pictures)
-        _print_next(labelled, images, table)
+        source = guards.digest_of(labelled)
+        _write_review(name, progress, source, table=table, pictures=pictures, backbone=backbone, force=force)
+        _print_next(progress.labelled, images, table)
 
 
 def _table(name: Path) -> Path:
@@ -81,13 +80,42 @@ def _table(name: Path) -> Path:
     return table
 
 
+def _with_features(
+    labelled: "Labelled", backbone: str | None, replaced: Path | None
+) -> tuple["Labelled", "torch.Tensor"]:
+    """The readable images and their features. replaced: the table whose rows they must include."""
+    from quorate.orchestrator.monitoring._encoding_status import showing_encoding  # noqa: PLC0415
+    from quorate.orchestrator.use.review import guards, suspects  # noqa: PLC0415
+
+    suspects.check_enough(labelled)
+    if replaced:  # before the encoding, which may take long
+        guards.check_nothing_lost(labelled, replaced)
+    with showing_encoding():
+        found = suspects.with_features(labelled, suspects.model_for(labelled, backbone), settings.read().cache)
+    if replaced:
+        guards.check_nothing_lost(found[0], replaced)
+    return found
+
+
+def _without_own(notes: tuple[str, ...], table: Path) -> Iterator[str]:
+    """The notes, in which the review's table does not count as unused."""
+    for note in notes:
+        start, _, names = note.partition(": ")
+        if start != "tables that were not used":
+            yield note
+        elif others := [name for name in names.split(", ") if os.path.abspath(name) != os.path.abspath(table)]:
+            yield f"{start}: {', '.join(others)}"
+
+
 def _write_review(
-    name: str, labelled: "Labelled", features: "torch.Tensor", progress: "Progress", *, table: Path, pictures: int
+    name: str, progress: "Progress", source: str, *, table: Path, pictures: int, backbone: str | None, force: bool
 ) -> None:
     from quorate.orchestrator.reports.html import _review_page  # noqa: PLC0415
-    from quorate.orchestrator.use.review import corrections, saved_file, suspects  # noqa: PLC0415
+    from quorate.orchestrator.use.review import corrections, guards, saved_file, suspects  # noqa: PLC0415
 
-    notes = [*labelled.notes, *(f"left out: {reason}" for reason in labelled.unreadable), *suspects.warnings(labelled)]
+    labelled, features = _with_features(progress.labelled, backbone, None if force else table)
+    unreadable = (f"left out: {reason}" for reason in labelled.unreadable)
+    notes = [*_without_own(labelled.notes, table), *unreadable, *suspects.warnings(labelled)]
     for note in notes:
         print_error(note)
     found, folder, page = suspects.suspects(labelled, features), table.absolute().parent, table.with_suffix(".html")
@@ -100,6 +128,8 @@ def _write_review(
         file=f"{saved_file.stem_for(table)}.csv",
         command=_apply_command(table, is_absolute=True),
         is_site=labelled.site is not None,
+        token=guards.token_for(table, is_fresh=force),
+        source=source,
     )
     _write(page, _review_page.render(name, asked, pictures, form, notes).encode(errors="replace"))
     _write(table, corrections.table(labelled, found, folder, done, progress.left_out))
@@ -148,40 +178,50 @@ def _params(labelled: "Labelled", table: Path, reader: Path | None) -> dict[str,
     return corrections.data_params(labelled, corrections.path_cell(table.absolute(), folder))
 
 
-def _apply(labelled: "Labelled", table: Path, saved: Path | None) -> None:
-    """Write the answers that the page has saved into the table."""
+def _saved_file(table: Path, named: Path | None) -> Path:
+    """The file with the answers. Raises ConfigError."""
     from quorate.orchestrator.use.review import saved_file  # noqa: PLC0415
 
     if not table.is_file():
         raise ConfigError(f"there is no {table}", hint="run the command that the page shows, or review without --apply")
-    saved = saved.expanduser() if saved else saved_file.newest(table)
-    merged = saved_file.merged(table, saved, labelled)
+    return named.expanduser() if named else saved_file.newest(table)
+
+
+def _apply(
+    labelled: "Labelled", source: Path, table: Path, saved: Path, *, choices: "Choices", backbone: str | None
+) -> Path:
+    """Write the saved answers into the table, and return the file that reads it. A folder or a table gets a new one."""
+    from quorate.orchestrator.use.review import data_section, saved_file  # noqa: PLC0415
+    from quorate.orchestrator.use.review.experiment_text import experiment_text  # noqa: PLC0415
+
+    merged = saved_file.merged(table, saved, labelled, is_named=bool(click.get_current_context().params["saved"]))
+    is_own = bool(labelled.site or labelled.experiment)
+    file = source.expanduser() if is_own else table.with_suffix(".yaml")
+    params, is_new = _params(labelled, table, file), not file.exists()
+    if is_new:
+        cache = settings.read().cache
+        _write(file, experiment_text(labelled, source, file, choices=choices, cache=cache, backbone=backbone).encode())
+    elif not (is_own or data_section.names_table(file, table)):
+        hint = f"rename it, or name it in the place of {source}"
+        raise ConfigError(f"{file} exists already, and reads other data than {table}", hint=hint)
+    data_section.replaced(file, params)  # refuses before the table changes
     _write(table, merged.table)
     _say(f"took {path_text(saved)}: {merged.kept:,} kept, {merged.changed:,} changed, {merged.left_out:,} left out")
     _say(f"wrote them into {path_text(table)}")
+    if data_section.replace_in(file, params):
+        verb = "wrote" if is_new else "changed"
+        _say(f"{verb} {path_text(file)}: it reads that table now, and the earlier data are a comment")
+    return file
 
 
-def _train(labelled: "Labelled", source: Path, table: Path, backbone: str | None, overrides: tuple[str, ...]) -> None:
-    """Let the experiment or the site read the table, and run the experiment. A folder or a table gets a new one."""
-    from quorate.orchestrator.use.review import data_section  # noqa: PLC0415
-
-    context, file = click.get_current_context(), source.expanduser()
-    if not (labelled.site or labelled.experiment):
-        file, overrides = (
-            table.with_suffix(".yaml"),
-            (*[f"model.backbone.name={backbone}"] * bool(backbone), *overrides),
-        )
-        if not file.exists():
-            context.invoke(init, images=table, to=file, columns=("group=group",) * bool(labelled.images.groups))
-        elif not data_section.names_table(file, table):
-            hint = f"rename it, or name it in the place of {source}"
-            raise ConfigError(f"{file} exists already, and reads other data than {table}", hint=hint)
-    if data_section.replace_in(file, _params(labelled, table, file)):
-        _say(f"changed {path_text(file)}: it reads that table now, and its earlier data are a comment")
+def _train(labelled: "Labelled", file: Path, backbone: str | None, overrides: tuple[str, ...]) -> None:
+    """Run the experiment, or tell a site how to go on."""
     if labelled.site:
         _say("next: restart the site's worker; each run that begins afterwards uses the corrections")
-    else:
-        context.invoke(run, experiment=file, overrides=overrides)
+        return
+    if backbone and not labelled.experiment:  # an earlier round may have written another one
+        overrides = (f"model.backbone.name={backbone}", *overrides)
+    click.get_current_context().invoke(run, experiment=file, overrides=overrides)
 
 
 def _write(path: Path, data: bytes) -> None:

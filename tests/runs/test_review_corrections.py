@@ -4,8 +4,10 @@ import csv
 import json
 import os
 import re
+import shutil
 from pathlib import Path
 
+import click
 import pytest
 import yaml
 
@@ -14,6 +16,7 @@ from quorate.orchestrator.discovery.labelled import read_labelled
 from quorate.orchestrator.discovery.reading import Choices
 from quorate.orchestrator.use.review import data_section, saved_file
 from quorate.schemas.errors import ConfigError, DataError
+from quorate.workers.data.owners import read_owners
 from tests.support.api_experiments import TOY, asked
 from tests.support.formats import assert_recorded
 from tests.support.site_federation import command, site_in
@@ -160,3 +163,119 @@ def test_only_the_source_of_the_data_changes_in_a_file(data):
     assert read_mapping(file) == {"name": "mine", "data": data, "method": "logistic"}
     assert all(kept in file.read_text() for kept in ("# first", "\n# second", "root: old"))
     assert file.stat().st_mode & 0o777 == 0o640
+
+
+def refusal(source, *words):
+    before = [Path(name).read_bytes() for name in ("found.csv", "site.yaml")]
+    error = command("review", source, "--to", "found", "--backbone", TOY, *words).exception
+    assert isinstance(error, ConfigError | DataError)
+    assert [Path(name).read_bytes() for name in ("found.csv", "site.yaml")] == before
+    return f"{error} {error.hint}"
+
+
+def apply_at_site():
+    review("site.yaml")
+    save(f"{WRONG},amber\n")
+    review("site.yaml", "--apply")
+
+
+def test_another_review_does_not_take_rows_or_owners_from_a_table():
+    apply_at_site()
+    shutil.copytree("images", "others")
+    assert "lists 60 images" in refusal("others")
+    assert "lists 30 images" in refusal("images", "--exclude", "flat")
+    assert "column 'domain'" in refusal("images", "--layout", "*/{class}/*")
+    Path(FIRST).write_bytes(b"x")
+    assert "lists 1 image" in refusal("images")
+    Path(FIRST).unlink()
+    assert "not used" not in review("images").output
+
+
+def test_a_source_that_has_changed_since_the_page_is_reviewed_again():
+    review("site.yaml")
+    saved = save(f"{WRONG},amber\n")
+    Path(FIRST).rename(moved := "images/flat/blue/moved.png")
+    assert "differ from" in refusal("site.yaml", "--apply")
+    review("site.yaml", "--force")
+    review("site.yaml", "--apply", "--saved", str(saved))
+    assert [labels_of("site.yaml")[path] for path in (moved, WRONG)] == ["blue", "amber"]
+
+
+def test_an_old_saved_file_does_not_overrule_the_spreadsheet():
+    apply_at_site()
+    review("site.yaml", "--apply")
+    (table := Path("found.csv")).write_bytes(table.read_bytes().replace(b"x.png,amber", b"x.png,green"))
+    assert "older" in refusal("site.yaml", "--apply")
+    review("site.yaml", "--apply", "--saved", str(saved_file.newest(table)))
+    assert labels_of("site.yaml")[WRONG] == "amber"
+
+
+def test_only_force_discards_the_answers_in_the_browser():
+    def keys(*words):
+        review("images", *words)
+        return set(re.findall(r'"key": ?"(\w+)"', Path("found.html").read_text(encoding="utf-8")))
+
+    apply_at_site()
+    first = keys()
+    assert first and keys() == first and not keys("--force") & first
+
+
+def test_a_read_only_file_stays_and_a_changed_one_keeps_its_line_ends_and_options():
+    data = "data:\r\n  params: {root: images, on_unreadable: skip}\r\n"
+    (file := Path("site.yaml")).write_bytes(f"{data}plugins: ['{TOY}']\r\n".encode())
+    review("site.yaml")
+    save(f"{WRONG},amber\n")
+    file.chmod(0o444)
+    assert "read-only" in refusal("site.yaml", "--apply")
+    file.chmod(0o644)
+    review("site.yaml", "--apply")
+    assert read_mapping(file)["data"]["params"] == {"file": "found.csv", "on_unreadable": "skip"}
+    assert b"\n" not in file.read_bytes().replace(b"\r\n", b"")
+
+
+def test_a_file_that_reads_the_table_with_a_layout_keeps_it():
+    Path("mine.yaml").write_text("data: {name: csv, params: {file: ./found.csv, layout: '*/{owner}/*/*'}}")
+    assert not data_section.replace_in(Path("mine.yaml"), {"file": "found.csv"})
+
+
+def division(source):
+    """Each owner's files with their parts, and the files of each group."""
+    data = read_labelled(Path(source), Choices(), Path("cache")).data
+    owners, parts, groups = read_owners(data, seed=0, cache=Path("cache")), {}, {}
+    for name, owner in (owners.clients | owners.held_out).items():
+        paths = [os.path.relpath(path) for path in owner.images.paths]
+        parts[name] = [{paths[i] for i in part} for part in (owner.parts.train, owner.parts.val, owner.parts.test)]
+        for path, group in zip(paths, owner.images.groups, strict=False):
+            groups.setdefault(group, set()).add(path)
+    return len(owners.clients), len(owners.held_out), len(groups), parts, sorted(map(sorted, groups.values()))
+
+
+@pytest.mark.parametrize(
+    ("pattern", "kind", "hold_out", "counts"),
+    [
+        ("{owner}/{label}/{n}", "folder", [], (3, 0, 0)),
+        ("{owner}/{label}/patient{patient}_{n}", "folder", [], (3, 0, 15)),
+        ("{owner}/{part}/{label}/{n}", "folder", [], (3, 0, 0)),
+        ("{owner}/{label}/patient{patient}_{n}", "experiment", ["flat"], (2, 1, 15)),
+        ("{owner}/{part}/{label}/patient{patient}_{n}", "site", [], (1, 0, 15)),
+    ],
+)
+def test_the_table_gives_the_same_owners_groups_and_split(pattern, kind, hold_out, counts, monkeypatch):
+    monkeypatch.setattr("quorate.orchestrator.cli.review.run", click.Command("run", callback=lambda **_: None))
+    paint(Path("all"), domains=(owners := ("flat", "noisy", "striped")))
+    for n, path in enumerate(sorted(Path("all").rglob("*.png"))):
+        owner, label = path.parts[1:3]
+        names = {"part": "train" if n % 5 else "test", "patient": 10 + 5 * owners.index(owner) + n % 5}
+        os.renames(path, last := f"set/{pattern.format(owner=owner, label=label, n=100 + n, **names)}.png")
+    assert command("init", "set", "--to", "first.yaml", *["--site"] * (kind == "site")).exit_code == 0
+    if hold_out:
+        values = read_mapping(Path("first.yaml"))
+        Path("first.yaml").write_text(yaml.safe_dump(values | {"data": values["data"] | {"hold_out": hold_out}}))
+    before, source = division("first.yaml"), "set" if kind == "folder" else "first.yaml"
+    review(source)
+    save(f"{last},{label}\n")
+    review(source, "--apply")
+    file = Path("found.yaml" if kind == "folder" else source)
+    assert data_section.names_table(file, Path("found.csv")) and before[:3] == counts and division(file) == before
+    assert kind != "folder" or (TOY in file.read_text() and "siglip" not in file.read_text().lower())
+    review(source)

@@ -31,6 +31,7 @@ class Form:
     """What a person can answer, and where it goes.
 
     path_cell: an image as the table names it. file: the name under which the page saves. command: takes that file.
+    token: under which the browser keeps the answers. source: a digest of the reviewed data.
     """
 
     classes: Sequence[str]
@@ -39,6 +40,8 @@ class Form:
     file: str
     command: str
     is_site: bool
+    token: str = ""
+    source: str = ""
 
 
 def render(name: str, suspects: Sequence[Suspect], shown: int, form: Form, notes: Sequence[str]) -> str:
@@ -67,7 +70,7 @@ def _data(suspects: Sequence[Suspect], form: Form) -> dict[str, object]:
     A browser shares its storage among all local pages, so the key of an image is a digest, and its answer has numbers.
     """
     places = {name: place for place, name in enumerate(form.classes)}
-    review = repr((form.file, tuple(form.classes)))
+    review = repr((form.file, form.token, tuple(form.classes)))
     images = [
         {
             "key": hashlib.sha256(ascii((review, str(suspect.path), sorted(suspect.labels))).encode()).hexdigest()[:32],
@@ -78,7 +81,13 @@ def _data(suspects: Sequence[Suspect], form: Form) -> dict[str, object]:
         for suspect in suspects
     ]
     classes = [{"name": plain(name), "cell": _cell(name)} for name in form.classes]
-    return {"file": form.file, "hasSeveralLabels": form.has_several_labels, "classes": classes, "images": images}
+    marks: dict[str, object] = {"token": form.token, "source": form.source}
+    return marks | {
+        "file": form.file,
+        "hasSeveralLabels": form.has_several_labels,
+        "classes": classes,
+        "images": images,
+    }
 
 
 def _cell(text: str) -> str:

@@ -88,6 +88,8 @@ def progress_of(labelled: Labelled, table: Path | None) -> Progress:
     left_out = tuple(row.path for row in rows if is_single and not row.cells[1])
     if file.resolve() != listing.resolve():
         labelled = _relabelled(labelled, rows, file)
+    elif file == table and "client" not in header and not (labelled.site or labelled.experiment):
+        labelled = replace(labelled, images=replace(labelled.images, clients=()))  # guessed from the table's paths
     return Progress(labelled, checked, left_out)
 
 

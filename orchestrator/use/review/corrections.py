@@ -60,6 +60,8 @@ def data_params(labelled: Labelled, file: str) -> dict[str, object]:
         params["separator"] = separator_of(labelled)
     if labelled.images.is_val_added:
         params["complete_split"] = True
+    if "on_unreadable" in labelled.data.params:
+        params["on_unreadable"] = labelled.data.params["on_unreadable"]
     return params
 
 

@@ -30,20 +30,35 @@ def names_table(file: Path, table: Path) -> bool:
 
 def replace_in(file: Path, params: Mapping[str, object]) -> bool:
     """Write these keys into a file, and keep the old ones as comments. False if it has them. Raises ConfigError."""
-    values = read_mapping(file)
-    wanted = values | {"data": {**values.get("data", {}), "name": "csv", "params": dict(params)}}
-    if wanted == values:
+    if (text := replaced(file, params)) is None:
         return False
-    hint = f"write this into its section `data`: {', '.join(lines(params))}"
     try:
-        data = file.read_bytes()
-        text = _edited(data.decode(marked_encoding(data) or "utf-8").replace("\r\n", "\n"), wanted["data"])
-        if not _means(text, wanted):
-            raise ConfigError(f"cannot change {file} safely", hint=hint)
         files.write_whole(file.resolve(), text.encode(), _move_with_mode)
     except OSError as e:
-        raise ConfigError(f"cannot write {file}: {e.strerror}", hint=hint) from None
+        raise ConfigError(f"cannot write {file}: {e.strerror}", hint=_by_hand(params)) from None
     return True
+
+
+def replaced(file: Path, params: Mapping[str, object]) -> str | None:
+    """The text that `replace_in` would write, if any. Raises ConfigError where it would refuse."""
+    values = read_mapping(file)
+    wanted = values | {"data": {**values.get("data", {}), "name": "csv", "params": dict(params)}}
+    old_params = values.get("data", {}).get("params") or {}
+    has_own_layout = "layout" in old_params and names_table(file, file.parent / str(params["file"]))
+    if wanted == values or has_own_layout:  # its layout may name the owners
+        return None
+    if not (file.stat().st_mode & 0o222 and os.access(file, os.W_OK) and os.access(file.resolve().parent, os.W_OK)):
+        raise ConfigError(f"{file} or its folder is read-only", hint=f"allow writing, or {_by_hand(params)}")
+    data = file.read_bytes()
+    old = data.decode(marked_encoding(data) or "utf-8")
+    text = _edited(old.replace("\r\n", "\n"), wanted["data"])
+    if not _means(text, wanted):
+        raise ConfigError(f"cannot change {file} safely", hint=_by_hand(params))
+    return text.replace("\n", "\r\n") if "\r\n" in old else text
+
+
+def _by_hand(params: Mapping[str, object]) -> str:
+    return f"write this into its section `data` and apply again: {', '.join(lines(params))}"
 
 
 def _edited(text: str, data: Mapping[str, Any]) -> str:

@@ -51,8 +51,12 @@ def newest(table: Path) -> Path:
     raise ConfigError(what, hint=f"press Save on {page}, or name the file with --saved")
 
 
-def merged(table: Path, saved: Path, labelled: Labelled) -> Merged:
-    """The table with the saved answers, and otherwise as it is. Raises DataError."""
+def merged(table: Path, saved: Path, labelled: Labelled, *, is_named: bool) -> Merged:
+    """The table with the saved answers, and otherwise as it is. Raises DataError.
+
+    is_named: whether the user has named the saved file. Otherwise it must be newer to change a checked row.
+    """
+    may_overrule = is_named or saved.stat().st_mtime_ns > table.stat().st_mtime_ns
     header, rows = read_rows(table, table.parent)
     answers, counts = _answers(saved, table, rows, labelled), Counter[str]()
     added, separator = [] if CHECKED in header else [CHECKED], separator_of(labelled)
@@ -60,8 +64,12 @@ def merged(table: Path, saved: Path, labelled: Labelled) -> Merged:
     for row in rows:
         cells = [path_cell(row.path, table.absolute().parent), *map(without_marks, row.cells[1:]), *[""] * len(added)]
         if (labels := answers.get(file_key(row.path))) is not None:
+            is_kept = labels == set(labels_in(row, labelled))
+            if cells[lines[0].index(CHECKED)] and not (is_kept or may_overrule):
+                hint = f"`quorate run` trains with the table as it is; to overrule it, add --saved {saved}"
+                raise DataError(f"{row.at}{row.cells[0]} has another label in the older {saved.name}", hint=hint)
             is_left_out = not labels and header[1] == "label"
-            counts["left out" if is_left_out else "kept" if labels == set(labels_in(row, labelled)) else "changed"] += 1
+            counts["left out" if is_left_out else "kept" if is_kept else "changed"] += 1
             cells[1], cells[lines[0].index(CHECKED)] = separator.join(sorted(labels)), "yes"
             if "suggestion" in header:
                 cells[header.index("suggestion")] = ""
