@@ -201,13 +201,25 @@ def test_a_source_that_has_changed_since_the_page_is_reviewed_again():
     assert [labels_of("site.yaml")[path] for path in (moved, WRONG)] == ["blue", "amber"]
 
 
-def test_an_old_saved_file_does_not_overrule_the_spreadsheet():
+def test_a_saved_file_does_not_overrule_the_spreadsheet():
     apply_at_site()
     review("site.yaml", "--apply")
     (table := Path("found.csv")).write_bytes(table.read_bytes().replace(b"x.png,amber", b"x.png,green"))
-    assert "older" in refusal("site.yaml", "--apply")
+    assert "has another label" in refusal("site.yaml", "--apply")
+    save(f"{WRONG},amber\n{FIRST},green\n")  # the browser keeps earlier answers
+    assert "has another label" in refusal("site.yaml", "--apply")
     review("site.yaml", "--apply", "--saved", str(saved_file.newest(table)))
     assert labels_of("site.yaml")[WRONG] == "amber"
+
+
+def test_groups_from_two_folder_levels_do_not_look_like_a_change(monkeypatch):
+    monkeypatch.setattr("quorate.orchestrator.cli.review.run", click.Command("run", callback=lambda **_: None))
+    files = sorted(paint(Path("all"), domains=("flat", "noisy", "striped")).rglob("*.png"))
+    rows = [f"{p},{int(p.parent.name == 'amber')},{int(p.parent.name == 'blue')}\n" for p in files]
+    Path("own.csv").write_text("path,amber,blue\n" + "".join(rows))
+    review("own.csv")
+    save("all/flat/blue/000.png,amber\n")
+    assert "1 changed" in review("own.csv", "--apply").stdout
 
 
 def test_only_force_discards_the_answers_in_the_browser():

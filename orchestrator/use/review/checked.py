@@ -106,7 +106,8 @@ def _relabelled(labelled: Labelled, rows: Sequence[Row], file: Path) -> Labelled
     images, given = labelled.images, {file_key(row.path): labels_in(row, labelled) for row in rows}
     labels = [given.get(file_key(path), own) for path, own in zip(images.paths, labelled.labels, strict=True)]
     if changed := sum(set(new) != set(old) for new, old in zip(labels, labelled.labels, strict=True)):
-        labelled = replace(labelled, notes=(*labelled.notes, f"{file} corrects {counted(changed, 'image')}"))
+        note = f"{file} corrects {counted(changed, 'image')}: its labels count, even if the source has changed since"
+        labelled = replace(labelled, notes=(*labelled.notes, note))
     classes = tuple(sorted({*images.classes, *(name for own in labels for name in own)}))
     if images.objective == "multi_label":
         return replace(labelled, images=replace(images, classes=classes, texts=tuple(labels)))

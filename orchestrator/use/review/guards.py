@@ -18,8 +18,11 @@ _OTHER_NAME = "name other files with --to, or discard its corrections with --for
 
 def digest_of(labelled: Labelled) -> str:
     """Changes with the files, their labels, owners, groups and split."""
-    files = map(file_key, labelled.images.paths)
-    rows = sorted(zip(files, map(sorted, labelled.labels), *_columns(labelled).values(), strict=True))
+    files, columns = list(map(file_key, labelled.images.paths)), dict(_columns(labelled))
+    if groups := columns.get("group"):  # a second reading may spell their names differently
+        last = dict(sorted(zip(groups, files, strict=True)))
+        columns["group"] = [last[group] if group else "" for group in groups]
+    rows = sorted(zip(files, map(sorted, labelled.labels), *columns.values(), strict=True))
     return hashlib.sha256(ascii(rows).encode()).hexdigest()
 
 
@@ -50,7 +53,7 @@ def check_nothing_lost(labelled: Labelled, table: Path) -> None:
     lost = [row.path for row in rows if file_key(row.path) not in places and (not kept or row.path.exists())]
     if lost:
         what = f"{counted(len(lost), 'image')} that this review lacks or cannot read, such as {path_text(lost[0])}"
-        raise ConfigError(f"{table} lists {what}", hint=_OTHER_NAME)
+        raise ConfigError(f"{table} lists {what}", hint=f"delete their rows, {_OTHER_NAME}")
     columns = _columns(labelled)
     for name in ("domain", "client", "group", "split"):
         old = [without_marks(row.cells[header.index(name)]) if name in header else "" for row, _ in kept]

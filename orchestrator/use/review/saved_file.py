@@ -54,9 +54,8 @@ def newest(table: Path) -> Path:
 def merged(table: Path, saved: Path, labelled: Labelled, *, is_named: bool) -> Merged:
     """The table with the saved answers, and otherwise as it is. Raises DataError.
 
-    is_named: whether the user has named the saved file. Otherwise it must be newer to change a checked row.
+    is_named: whether the user has named the saved file. Otherwise it cannot change a checked row.
     """
-    may_overrule = is_named or saved.stat().st_mtime_ns > table.stat().st_mtime_ns
     header, rows = read_rows(table, table.parent)
     answers, counts = _answers(saved, table, rows, labelled), Counter[str]()
     added, separator = [] if CHECKED in header else [CHECKED], separator_of(labelled)
@@ -65,9 +64,9 @@ def merged(table: Path, saved: Path, labelled: Labelled, *, is_named: bool) -> M
         cells = [path_cell(row.path, table.absolute().parent), *map(without_marks, row.cells[1:]), *[""] * len(added)]
         if (labels := answers.get(file_key(row.path))) is not None:
             is_kept = labels == set(labels_in(row, labelled))
-            if cells[lines[0].index(CHECKED)] and not (is_kept or may_overrule):
-                hint = f"`quorate run` trains with the table as it is; to overrule it, add --saved {saved}"
-                raise DataError(f"{row.at}{row.cells[0]} has another label in the older {saved.name}", hint=hint)
+            if cells[lines[0].index(CHECKED)] and not (is_kept or is_named):
+                hint = f"take back that answer on the page and save again; to overrule the table, add --saved {saved}"
+                raise DataError(f"{row.at}{row.cells[0]} has another label in {saved.name}", hint=hint)
             is_left_out = not labels and header[1] == "label"
             counts["left out" if is_left_out else "kept" if is_kept else "changed"] += 1
             cells[1], cells[lines[0].index(CHECKED)] = separator.join(sorted(labels)), "yes"
