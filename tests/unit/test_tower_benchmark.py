@@ -7,7 +7,7 @@ from statistics import fmean
 import pytest
 
 from benchmarks.machine import here
-from benchmarks.tower import encoding, lora, parts
+from benchmarks.tower import encoding, int8, lora, parts, precisions
 from benchmarks.tower.timing import QUORATE, Row
 from quorate.workers.models.tiny import Tiny
 from tests.support.toys import paint
@@ -20,12 +20,22 @@ def test_the_docs_show_the_stored_results() -> None:
 
 def test_the_docs_show_the_stored_accuracy_and_memory() -> None:
     words = (Path(__file__).parents[2] / "docs" / "backbones.md").read_text(encoding="utf-8").split()
-    names = ("lora_accuracy", "bf16_accuracy", "memory")
-    trained, rounded, memory = (json.loads((parts.RESULTS / f"{name}.json").read_text()) for name in names)
-    shares = [trained["lora"]["accuracy"], trained["logistic"]["accuracy"], *map(fmean, rounded["accuracy"].values())]
+    names = ("lora_accuracy", "memory")
+    trained, memory = (json.loads((parts.RESULTS / f"{name}.json").read_text()) for name in names)
+    shares = [trained["lora"]["accuracy"], trained["logistic"]["accuracy"]]
     few, many = memory["runs"]
     growth = [str(many[key] - few[key]) for key in ("features_mb", "encoding_mb", "run_mb")]
     assert {*(f"{100 * share:.1f}" for share in shares), *growth} <= set(words)
+
+
+def test_the_docs_show_the_stored_speed_and_accuracy_of_int8() -> None:
+    page = (Path(__file__).parents[2] / "docs" / "precision.md").read_text(encoding="utf-8")
+    assert all(table.strip() in page for table in (int8.summary(), *precisions.summary()))
+
+
+def test_int8_loses_at_most_0_3_points_on_average_and_1_on_any_set() -> None:
+    changes = [found["figures"]["change"] for found in json.loads(precisions.FILE.read_text()).values()]
+    assert len(changes) == 8 and fmean(changes) >= -0.3 and min(changes) >= -1
 
 
 def test_a_ratio_is_taken_within_each_repetition() -> None:
