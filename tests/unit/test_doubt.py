@@ -17,6 +17,7 @@ from quorate.schemas import _doubt
 from quorate.schemas._doubt import Confidence, Doubt, Margins, PooledDoubt
 from quorate.schemas._reliability import ReportedDoubt
 from quorate.schemas.adapter import AdapterFacts
+from quorate.schemas.base import Choice
 from quorate.schemas.evaluations import Evaluations
 from quorate.schemas.messages import ClientResult, Description, Manifest, Split, to_loop
 from quorate.schemas.run_records import Event, OpenTask
@@ -114,7 +115,7 @@ def reported(**facts):
 
 
 def limits(doubt, rate_of_run=None, **more):
-    facts = AdapterFacts.model_construct(classes=("x", "y"), doubt=doubt)
+    facts = AdapterFacts.model_construct(backbone=Choice(name="tiny"), classes=("x", "y"), doubt=doubt)
     return " ".join(_card_limits.section(facts, rate_of_run, **more))
 
 
