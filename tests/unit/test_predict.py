@@ -373,6 +373,7 @@ class Watching(io.RawIOBase):
 @pytest.mark.parametrize("form", [[], ["--csv"], ["--json"]], ids=str)
 def test_memory_does_not_grow_with_the_number_of_images(run, form, tmp_path, monkeypatch):
     monkeypatch.setattr(given_images, "AHEAD", 50)
+    monkeypatch.setattr("sys.intern", str)  # pathlib interns names, and Python rebuilds that large table now and then
     answer = Answer(torch.tensor([0.2, 0.3, 0.5]))
     monkeypatch.setattr(Classifier, "_answers", lambda _, paths: (answer for _ in paths))
     for i in range(3000):
