@@ -1,4 +1,4 @@
-"""Reads tables as users save them: CSV with commas, semicolons or tabs in any encoding, or a workbook."""
+"""Reads tables as users save them: CSV with commas, semicolons or tabs in any encoding, a workbook, or JSON."""
 
 import csv
 import io
@@ -9,6 +9,7 @@ from itertools import islice
 from pathlib import Path
 
 from quorate.infra.files import read_whole
+from quorate.infra.formats import json_tables
 from quorate.infra.formats.text_encoding import marked_encoding
 from quorate.infra.formats.workbooks import BEGINNINGS, read_sheets
 from quorate.schemas.errors import DataError
@@ -25,6 +26,10 @@ TOP = 50
 SEPARATORS = (",", ";", "\t")
 WITH_SPACES = (*SEPARATORS, " ")
 """The separators of a list without a header, which often has lines of `path label`."""
+
+EVERY_SPACE = "  "
+"""Unlike a single space, this separator also cuts what stands before a file's name, as in lines of `label path`."""
+ALL_SEPARATORS = (*SEPARATORS, "|", " ", EVERY_SPACE)
 
 _FILE_NAME = re.compile(r".*\.[a-zA-Z][a-zA-Z0-9]{2,4}")
 
@@ -53,7 +58,7 @@ class Table:
     def rows(self, first: int = 1) -> Iterator[Row]:
         """The rows from number `first` on, without empty ones. Raises DataError that names the row."""
         number = line = 0
-        reader = csv.reader(self._lines(), delimiter=self.separator, skipinitialspace=True, strict=True)
+        reader = csv.reader(self._lines(), delimiter=self.separator[0], skipinitialspace=True, strict=True)
         try:
             for number, cells in enumerate(reader, start=1):
                 line = reader.line_num
@@ -98,6 +103,8 @@ def open_table(
         raise DataError(f"cannot read {str(file)!r}: {e}") from None
     if data.startswith(BEGINNINGS):
         return _sheet(file, fit, enough)
+    if file.suffix.lower() in json_tables.SUFFIXES:
+        return Table(file, json_tables.as_csv(file, data))
     text = Table(
         file, data, marked_encoding(data) or encoding or "utf-8", ended=data.rstrip(b"\0")[-1:] in (b"", b"\n", b"\r")
     )

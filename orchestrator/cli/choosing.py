@@ -46,7 +46,7 @@ def answer_to(error: DataError, images: Path, choices: "Choices", *, is_wanted: 
     from quorate.orchestrator.discovery.options import Option, Question  # noqa: PLC0415
 
     is_question = isinstance(error, Question)
-    if error.others or (choices.names_classes and not is_question):
+    if choices.names_classes and not is_question:
         raise error
     lines, rows, files = _what_is_known(error, images, choices)
     for line in lines:
@@ -109,7 +109,7 @@ def _what_is_known(
     """The lines of the reading that is in doubt, if there is one; the fields; and the files."""
     from quorate.orchestrator.discovery.confirmation import Confirmation  # noqa: PLC0415
     from quorate.orchestrator.discovery.decision import DoubtfulReading  # noqa: PLC0415
-    from quorate.orchestrator.discovery.field_list import rows_of  # noqa: PLC0415
+    from quorate.orchestrator.discovery.field_list import folders_of, rows_of  # noqa: PLC0415
     from quorate.orchestrator.discovery.files import Files  # noqa: PLC0415
 
     if isinstance(error, DoubtfulReading):
@@ -118,7 +118,7 @@ def _what_is_known(
     files = None
     with suppress(DataError):
         files = Files(Path(os.path.abspath(images)), choices)
-        return (), rows_of(files) if files.fields else (), files
+        return folders_of(files), rows_of(files) if files.fields else (), files
     return (), (), files
 
 

@@ -21,8 +21,19 @@ if TYPE_CHECKING:
 
 _MOST_ERRORS = 10
 
+EXAMPLES = """\b
+--role class=folder2           the second level of folders has the classes
+--role class=folder1+name:1    two fields together, or columns with marks
+--role class=A --role class=B  the first field that an image has
+--role group=name:1..2         the first two parts of a name are the patient
+--role group=name:chars1..4    or its first four characters
+--role group=name:1..-2        or all parts but the last
+--role group=neighbours:20     blocks of 20 running numbers are one scene
+--role owner=                  there are no owners
+--role test=fold=1,2           test on these values, and train on the rest"""
 
-@click.command()
+
+@click.command(epilog=EXAMPLES)
 @click.argument("images", type=FILE, required=False)
 @click.option("--to", type=FILE, metavar="FILE.yaml", help="The new file, instead of one called like IMAGES.")
 @click.option("--force", is_flag=True, help="Replace the file if it exists.")
@@ -47,7 +58,8 @@ def init(  # noqa: PLR0917
 ) -> None:
     """Write an experiment for IMAGES: a folder in any layout, or a table of labels.
 
-    It prints how it has read them, and writes a page with their pictures. --role corrects the reading.
+    It prints how it has read them, and writes a page with their pictures. --role corrects the reading. The roles
+    that you do not name stay as they are.
 
     In the folder of a coordinator, leave out IMAGES: joint.yaml is then written for the sites that have joined.
     """

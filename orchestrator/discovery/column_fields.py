@@ -1,17 +1,18 @@
 """The fields that tables give the images."""
 
-import os
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
-from quorate.orchestrator.discovery.fields import PATH_FIELD, ColumnField
+from quorate.orchestrator.discovery.fields import ColumnField, below
 from quorate.orchestrator.discovery.side_tables import joined_columns
 from quorate.orchestrator.discovery.table_rows import images_of
 from quorate.orchestrator.discovery.tables import Family, TableSearch
 from quorate.schemas.errors import DataError
 from quorate.workers.data._group_rules import TableRule
+from quorate.workers.data.joined_tables import Join
+from quorate.workers.data.path_fields import PATH_FIELD
 from quorate.workers.data.table_columns import plain
 
 
@@ -19,19 +20,23 @@ def column_fields(search: TableSearch, families: Sequence[Family], others: Seque
     """The columns of these families of tables, and of those other tables that name the images too."""
     fields = [field for family in families for field in _of_family(family, search)]
     known = {columns.sheet.file for family in families for columns, _ in family.members}
-    fields += [field for file in others if file not in known for field in _of_table(file, search)]
+    return fields + [field for file in others if file not in known for field in _of_table(file, search)]
+
+
+def with_clear_names(fields: Sequence[ColumnField], root: Path) -> list[ColumnField]:
+    """The columns, each with the name of its table if an earlier field has its title."""
     first = {plain(field.title): field.table for field in reversed(fields)}
     return [
         field
         if first[plain(field.title)] == field.table and not PATH_FIELD.fullmatch(field.title)
-        else replace(field, name=full_name(field, search.tree.root))
+        else replace(field, name=full_name(field, root))
         for field in fields
     ]
 
 
 def full_name(field: ColumnField, root: Path) -> str:
     """The name of a column with that of its table: `labels.csv:grade`."""
-    return f"{below(field.table, root)}:{field.title}"
+    return f"{below(field.table, root)}:{field.title}" if field.column else field.title
 
 
 def _of_table(file: Path, search: TableSearch) -> Iterator[ColumnField]:
@@ -40,18 +45,26 @@ def _of_table(file: Path, search: TableSearch) -> Iterator[ColumnField]:
             yield from _of_family(Family(file, [(columns, {})]), search)
             return
     for rule, keys in joined_columns(file, search.tree.root, search.tree.images, search.choices.encoding):
-        yield ColumnField(rule.column, keys, rule.column, file, rule.column, None, rule)
+        join = Join(key=rule.image, matches="name", encoding=rule.encoding)
+        yield ColumnField(
+            rule.column, keys, f"{rule.table}:{rule.column}", rule.column, file, rule.column, join, rule=rule
+        )
 
 
 def _of_family(family: Family, search: TableSearch) -> Iterator[ColumnField]:
     """A column whose name differs between the tables is known by its number."""
     sheets = [columns.whole for columns, _ in family.members]
     images = [images_of(columns, fields, search.index) for columns, fields in family.members]
-    first = sheets[0]
+    first = max(sheets, key=lambda sheet: len(sheet.header))
+    flags = {name for columns, _ in family.members for name in columns.flags}
 
     def key(place: int) -> str:
         name = first.header[place]
-        return name if all(plain(name) in map(plain, sheet.header) for sheet in sheets) else str(place + 1)
+        return (
+            name
+            if name in flags or all(plain(name) in map(plain, sheet.header) for sheet in sheets)
+            else str(place + 1)
+        )
 
     for place, name in enumerate(first.header):
         if not name or place == first.path:
@@ -64,9 +77,16 @@ def _of_family(family: Family, search: TableSearch) -> Iterator[ColumnField]:
         table, encoding = below(family.file, search.tree.root), search.choices.encoding
         rule = TableRule(table=table, image=(key(first.path),), column=key(place), encoding=encoding)
         shown = name if first.has_header else f"column{name}"
-        yield ColumnField(shown, values, shown, family.file, key(place), family, rule if first.has_header else None)
-
-
-def below(file: Path, root: Path) -> str:
-    """The path of a table from the folder of the images."""
-    return Path(os.path.relpath(file, root)).as_posix()
+        join = Join(key=(key(first.path),), header=first.has_header, encoding=encoding)
+        field = ColumnField(
+            shown,
+            values,
+            f"{table}:{key(place) if first.has_header else shown}",
+            shown,
+            family.file,
+            key(place),
+            join,
+            family,
+        )
+        has_rule = first.has_header and not family.skipped
+        yield replace(field, rule=rule if has_rule else None, is_filled=all(cells.values()))

@@ -14,10 +14,9 @@ from quorate.orchestrator.discovery.options import Option, Question
 from quorate.orchestrator.discovery.sheets import Sheet
 from quorate.schemas.errors import DataError
 from quorate.schemas.names import reading
-from quorate.workers.data.image_tables import _NO_LABEL
 from quorate.workers.data.image_texts import FLAGS, split_labels
 from quorate.workers.data.part_names import part_named
-from quorate.workers.data.table_columns import TARGETS, flag_columns, is_group_name, plain
+from quorate.workers.data.table_columns import NO_LABEL, TARGETS, flag_columns, is_group_name, plain
 from quorate.workers.data.train_test_split import PARTS
 from quorate.workers.data.unused_rows import FEW_DISPUTED
 
@@ -52,12 +51,12 @@ class Columns:
 
     def __init__(self, sheet: Sheet, chosen: Mapping[str, str | None], classes: Sequence[str] = ()) -> None:
         self.whole = self.sheet = sheet
-        self.unlabelled, self._chosen_flags = 0, classes if len(classes) > 1 else ()
+        self.unlabelled, self._chosen_flags = 0, [name for name in classes if name in sheet.header and classes[1:]]
         if len(classes) == 1:
             chosen = {**chosen, self._kind_of_target(sheet.index_of(classes[0])): classes[0]}
         self._find_roles(chosen)
-        if "label" in self.roles and not _NO_LABEL.isdisjoint(cells := sheet.values(self.roles["label"])):
-            labelled = [row for row, cell in zip(sheet.rows, cells, strict=True) if cell not in _NO_LABEL]
+        if "label" in self.roles and not NO_LABEL.isdisjoint(cells := sheet.values(self.roles["label"])):
+            labelled = [row for row, cell in zip(sheet.rows, cells, strict=True) if cell not in NO_LABEL]
             self.sheet = replace(sheet, rows=labelled or sheet.rows)  # the other rows may lack more than a label
             self.unlabelled = len(sheet.rows) - len(self.sheet.rows)
             self._find_roles({**chosen, "label": sheet.header[self.roles["label"]]})
@@ -131,6 +130,11 @@ class Columns:
 
     def is_like(self, other: "Columns") -> bool:
         """Whether one set of parameters reads both tables."""
+        if self.flags.keys() & other.flags.keys():
+            return (
+                self.params().get("columns") == other.params().get("columns")
+                and self.roles.keys() == other.roles.keys()
+            )
         is_same_place = self.roles == other.roles and len(self.sheet.header) == len(other.sheet.header)
         return is_same_place or (self.params() == other.params() and self.roles.keys() == other.roles.keys())
 

@@ -7,7 +7,7 @@ from pathlib import Path
 
 from quorate.orchestrator.discovery.close_pairs import Pair, closest_pairs, pairs_warning
 from quorate.orchestrator.discovery.decision import Decision
-from quorate.orchestrator.discovery.field_list import Row, list_of, rows_of
+from quorate.orchestrator.discovery.field_list import Row, folders_of, list_of, rows_of
 from quorate.orchestrator.discovery.group_advice import group_advice
 from quorate.orchestrator.discovery.summary import reading_lines
 
@@ -31,7 +31,7 @@ class Confirmation:
     @cached_property
     def lines(self) -> tuple[str, ...]:
         """Where each role came from, what was left out, and the warnings."""
-        return reading_lines(self._decision, self._alike_images())
+        return (*reading_lines(self._decision, self._alike_images()), *folders_of(self.files, self.trial))
 
     @property
     def found(self) -> tuple[str, ...]:

@@ -2,22 +2,28 @@
 
 from collections.abc import Iterator, Sequence
 from pathlib import Path
+from posixpath import dirname
 from typing import NamedTuple
 
-from quorate.orchestrator.discovery.column_fields import below
 from quorate.orchestrator.discovery.columns import divide_alike
-from quorate.orchestrator.discovery.fields import MOST, ColumnField, Field
+from quorate.orchestrator.discovery.fields import MOST, ColumnField, Field, PathFields, below
 from quorate.orchestrator.discovery.files import Files
+from quorate.orchestrator.discovery.folder_list import folder_lines
 from quorate.orchestrator.discovery.options import Answer, Option
 from quorate.orchestrator.discovery.side_tables import sample
 from quorate.orchestrator.discovery.trial import Trial
-from quorate.orchestrator.formatting import counted, plain
+from quorate.orchestrator.formatting import counted, listed, plain
 from quorate.schemas.validation_errors import shorten
 from quorate.workers.data.images import Images
 from quorate.workers.data.neighbours import has_numbers, has_times
 
 WIDTH, LONGEST_VALUE, LONGEST_NAME = 80, 24, 24
 """Characters of a line, of a value in it, and of the first column."""
+
+FEW_VALUES, STRAY_IMAGES = 40, 4
+"""A field with at most so many values shows those that at most so many images have."""
+
+LISTS = "the names of lists and tables"
 
 MOST_ANSWERS, MOST_VALUES = 3, 12
 """Fields that a question offers for the classes, and values that are shown of a field."""
@@ -26,7 +32,8 @@ MOST_ANSWERS, MOST_VALUES = 3, 12
 class Row(NamedTuple):
     """A field. role: the role whose values it has. extent: how many values it has, in words.
 
-    table, title: those of a column; empty for other fields.
+    table, title: those of a column; empty for other fields. join: how its table is joined, unless it names the images.
+    rare: the values that hardly any image has, with their counts.
     """
 
     name: str
@@ -35,6 +42,8 @@ class Row(NamedTuple):
     values: Sequence[str] = ()
     table: str = ""
     title: str = ""
+    join: str = ""
+    rare: Sequence[str] = ()
 
     def description(self, width: int) -> str:
         """The count and as many values as fit, at least two."""
@@ -45,8 +54,10 @@ class Row(NamedTuple):
 
 def rows_of(files: Files, trial: Trial | None = None) -> list[Row]:
     """A row for each field. trial: what was read, whose roles the rows then show. Raises DataError."""
-    fields, tree = files.fields, files.tree
+    fields, tree = _without_illustrations(files, trial) if trial else files.fields, files.tree
     roles = [_role(own, trial) for own in values_of(fields, trial.images, files)] if trial else [""] * len(fields)
+    flags = trial.reading.params.get("label_columns", ()) if trial else ()
+    roles = ["class" if field.name in flags else role for field, role in zip(fields, roles, strict=True)]
     rows = [_row(field, role, tree.root) for field, role in zip(fields, roles, strict=True)]
     paths = [] if files.is_huggingface else [tree.root / path for path in sample(tree.images)]
     if paths and has_numbers(paths):
@@ -56,18 +67,41 @@ def rows_of(files: Files, trial: Trial | None = None) -> list[Row]:
     return sorted(rows, key=lambda row: bool(row.table))
 
 
+def folders_of(files: Files, trial: Trial | None = None) -> list[str]:
+    """Lines on where the images lie, and which of them a trial has read."""
+    paths = [] if files.is_huggingface else files.tree.images
+    read = (
+        {paths[place] for place in files.places(trial.images.paths) if place is not None} if trial and paths else None
+    )
+    return list(folder_lines(paths, read, is_doubtful=not trial or bool(trial.doubts)))
+
+
+def _without_illustrations(files: Files, trial: Trial) -> list[Field]:
+    """The fields, without what the paths of a few images in unread folders add to them."""
+    places = set(files.places(trial.images.paths))
+    paths = files.tree.images
+    folders = {dirname(path) for place, path in enumerate(paths) if place in places}
+    kept = [path if dirname(path) in folders else "" for path in paths]
+    if not 0 < kept.count("") < (1 - MOST) * len(paths):
+        return files.fields
+    return [*PathFields(kept).listed(), *(field for field in files.fields if isinstance(field, ColumnField))]
+
+
 def list_of(rows: Sequence[Row], files: Files, *, are_numbered: bool = False) -> Iterator[str]:
     """The rows as a table for a terminal, below an example of the paths."""
     yield "fields; --role ROLE=FIELD makes one the class, owner, group or split:"
     yield f"  in paths such as {plain(files.tree.images[len(files.tree.images) // 2])}"
-    names = min(LONGEST_NAME, max((len(row.title or row.name) for row in rows), default=0))
+    names = min(LONGEST_NAME, max((len(row.title or row.name) for row in rows if row.table != LISTS), default=0))
     roles, table = max((len(row.role) + 2 for row in rows if row.role), default=0), ""
     for number, row in enumerate(rows, start=1):
         if row.table != table:
             example = next((own.name for own in rows if own.table == row.table and own.name != own.title), "")
-            yield f"  in {(table := row.table)}" + (f" (write {example})" if example else "")
+            yield f"  in {(table := row.table)}{row.join}" + (f" (write {example})" if example else "")
         start = f"{f'{number}.' if are_numbered else '':>3} {row.title or row.name:<{names}}  {row.role:<{roles}}"
         yield start + row.description(WIDTH - len(start))
+        if row.rare:
+            yield f"      rare: {listed(row.rare, MOST_VALUES)}"
+    yield "  also name:2..3, name:chars1..4, FIELD+FIELD, and --role test=FIELD=VALUE"
 
 
 def class_answers(fields: Sequence[Field]) -> list[Answer]:
@@ -84,8 +118,22 @@ def values_of(fields: Sequence[Field], images: Images, files: Files) -> list[lis
 def _row(field: Field, role: str, root: Path) -> Row:
     count, having = counted(len(field.counts), "value"), field.counts.total()
     count += f" in {having:,} images" if having < MOST * len(field.values) else ""
-    column = (plain(below(field.table, root)), plain(field.title)) if isinstance(field, ColumnField) else ()
-    return Row(plain(field.name), role, count, _examples(field), *column)
+    row = Row(plain(field.name), role, count, _examples(field), rare=() if role else _rare(field))
+    if not isinstance(field, ColumnField):
+        return row
+    if not field.column:
+        return row._replace(table=LISTS, title=row.name)
+    join = f", where {field.join}" if field.join.matches else ""
+    return row._replace(table=plain(below(field.table, root)), title=plain(field.title), join=plain(join))
+
+
+def _rare(field: Field) -> list[str]:
+    """Slips and illustrations, which would become classes of their own."""
+    rare = {value: count for value, count in field.counts.items() if count <= STRAY_IMAGES}
+    common = len(field.counts) - len(rare)
+    if common < 2 or len(field.counts) > FEW_VALUES or sum(rare.values()) > (1 - MOST) * field.counts.total():
+        return []
+    return [f"{shorten(value, LONGEST_VALUE)} ({rare[value]})" for value in sorted(rare, key=len)]
 
 
 def _examples(field: Field) -> list[str]:

@@ -1,5 +1,6 @@
 """The fields of a user's images: levels of folders, parts of names, and columns of tables. Each can have any role."""
 
+import os
 import re
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
@@ -10,37 +11,61 @@ from pathlib import Path
 from quorate.orchestrator.discovery.columns import label_rank
 from quorate.orchestrator.discovery.tables import Family
 from quorate.workers.data._group_rules import TableRule
-from quorate.workers.data.name_parts import Places, Span, places_of
+from quorate.workers.data.joined_tables import Join
+from quorate.workers.data.name_parts import Span
+from quorate.workers.data.part_names import part_named, parts_of
+from quorate.workers.data.path_fields import FILE_NAME, WHOLE_NAME, PathValues, Place
 
-PATH_FIELD = re.compile(r"(?:folder(-?[1-9]\d?)|name)(?::([^+]*))?", re.IGNORECASE)
 DIGIT = re.compile(r"\d")
 
-FILE_NAME = 0
-"""The level of a file's own name. Folders count from 1 below the root, or from -1 above the file."""
-
-WHOLE_NAME = Span(1, -1)
-
-NAME_SPANS = (
-    *(Span(place, place) for place in range(1, 7)),
-    *(Span(place, place) for place in (-1, -2)),
-    *(Span(1, place) for place in (-1, -2, 2, 3, -3, 4, 5, 6)),
+NAME_SPANS = tuple(
+    map(
+        Span.parse,
+        [
+            "1",
+            "2",
+            "3",
+            "4",
+            "5",
+            "6",
+            "-1",
+            "1..-1",
+            "1..-2",
+            "-2",
+            "1..2",
+            "1..3",
+            "1..-3",
+            "1..4",
+            "1..5",
+            "1..6",
+            "2..-1",
+            "2..-2",
+        ],
+    )
 )
-FOLDER_SPANS = (Span(1, 1), Span(-1, -1))
+FOLDER_SPANS = tuple(map(Span.parse, ["1", "-1", "2", "1..-2"]))
 """The parts of names that are listed. The user can choose any others too."""
+
+MOST_CLASSES = 200
+"""A field with more values gives no split, and hardly the classes."""
 
 UNIQUE = 0.98
 """Texts are as good as unique if this share of them differ."""
 
 MOST = 0.95
-"""A part of the names is listed if this share of the images have it."""
+"""The share of the images beside which the others may be illustrations."""
 
 
 @dataclass(frozen=True)
 class Field:
-    """name: what the user calls it. values: one for each image; empty where an image has none."""
+    """name: what the user calls it. values: one for each image; empty where an image has none.
+
+    written: what the parameter `roles` calls it.
+    """
 
     name: str
     values: Sequence[str]
+    written: str
 
     @cached_property
     def counts(self) -> Counter[str]:
@@ -51,6 +76,12 @@ class Field:
     def divides(self) -> bool:
         """Whether it has several values, and more than a stray few images share one."""
         return 1 < len(self.counts) < UNIQUE * self.counts.total()
+
+    @property
+    def gives_split(self) -> bool:
+        """Whether it has a value for training, and one for another part."""
+        parts = parts_of(self.counts) if len(self.counts) <= MOST_CLASSES else {}
+        return {"train"} < set(parts.values()) and 2 * sum(self.counts[value] for value in parts) > self.counts.total()
 
 
 @dataclass(frozen=True)
@@ -65,70 +96,67 @@ class PathField(Field):
 class ColumnField(Field):
     """A column of a table, or of a family of tables. Its name begins with that of the table if it is ambiguous.
 
-    title: its name alone. column: how parameters call it. rule: the rule that makes it a group, if there can be one.
-    family: None if the table names its images by two columns, which only a rule can read.
+    title: its name alone. column: how parameters call it; empty if the field is the name of the table or list.
+    family: None if the data set `csv` cannot read the table. rule: the rule that makes it a group, if there is one.
+    is_filled: no row leaves it empty.
     """
 
     title: str
     table: Path
     column: str
-    family: Family | None
-    rule: TableRule | None
+    join: Join
+    family: Family | None = None
+    rule: TableRule | None = None
+    is_filled: bool = False
 
 
 class PathFields:
     """The fields in some relative paths with forward slashes."""
 
     def __init__(self, paths: Sequence[str]) -> None:
-        self._paths = [path.split("/") for path in paths]
-        self._places: dict[int, dict[str, Places]] = {}
+        self.values = PathValues(paths)
 
     @cached_property
     def depths(self) -> list[int]:
         """How many folders deep the images lie, the commonest first. A few illustrations do not count."""
-        counts = Counter(len(path) - 1 for path in self._paths)
+        counts = Counter(len(path) - 1 for path in self.values.paths)
         return [depth for depth, count in counts.most_common() if count >= (1 - MOST) * counts.total()] or [max(counts)]
 
     def named(self, name: str) -> PathField | None:
         """The field with a name such as `folder2` or `name:1..3`; None for other names. Raises ValueError."""
-        if not (found := PATH_FIELD.fullmatch(name)):
-            return None
-        level, span = int(found[1] or FILE_NAME), None if found[2] is None else Span.parse(found[2])
-        return self._field(level, span or (None if level else WHOLE_NAME))
+        return self._field(place) if (place := Place.parse(name)) else None
+
+    def places(self) -> list[Place]:
+        """The levels of folders, and the parts that many of the names have."""
+        levels = [*range(1, max(self.depths) + 1), *([-1] if len(self.depths) > 1 else [])]
+        spans = [(level, span) for level in levels for span in FOLDER_SPANS]
+        spans += [(FILE_NAME, span) for span in NAME_SPANS]
+        return [*map(Place, levels), *(Place(level, span) for level, span in spans if self._have_parts(level, span))]
 
     def listed(self) -> list[PathField]:
         """The fields that divide the images, without those that repeat an earlier one."""
-        levels = [*range(1, max(self.depths) + 1), *([-1] if len(self.depths) > 1 else [])]
-        folders = [self._field(level, None) for level in levels]
-        spans = [(level, span) for level in levels for span in FOLDER_SPANS]
-        spans += [(FILE_NAME, span) for span in NAME_SPANS]
-        parts = (self._field(level, span) for level, span in spans if self._have_parts(level, span))
-        return list(_different([*folders, *parts]))
-
-    def _names(self, level: int) -> list[str]:
-        place = level - 1  # also right for the file's name, and for folders that count from it
-        return [path[place] if len(path) > abs(level) else "" for path in self._paths]
-
-    def _places_at(self, level: int) -> dict[str, Places]:
-        if level not in self._places:
-            self._places[level] = {name: places_of(name, is_file=not level) for name in set(self._names(level))}
-        return self._places[level]
+        fields = list(map(self._field, self.places()))
+        having = {
+            field.level: sum(map(bool, self.values.at(Place(field.level))))
+            for field in fields
+            if field.span in (None, WHOLE_NAME)
+        }
+        return list(_different(own for own in fields if _is_worth_listing(own, having.get(own.level, 0))))
 
     def _have_parts(self, level: int, span: Span) -> bool:
-        """Whether nearly all names have these parts. Counting from the end is only of use if their lengths differ."""
+        """Whether most names have these parts. Counting from the end is only of use if their lengths differ."""
         needed = max(2 if level else 1, *map(abs, span))
-        counts = [len(places) for name, places in self._places_at(level).items() if name]
-        are_even = max(Counter(counts).values(), default=0) >= MOST * len(counts)
-        is_needless = are_even and not level and span.last < 0 and span != WHOLE_NAME
-        return not is_needless and sum(count >= needed for count in counts) >= MOST * len(counts)
+        counts = [len(places) for name, places in self.values.parts(level).items() if name]
+        is_needless = len(set(counts)) == 1 and not level and span.last < 0 and span != WHOLE_NAME
+        return not is_needless and 2 * sum(count >= needed for count in counts) > len(counts)
 
-    def _field(self, level: int, span: Span | None) -> PathField:
-        name, values = f"folder{level}" if level else "name", self._names(level)
-        if span:
-            texts = {own: span.text(own, places) for own, places in self._places_at(level).items()}
-            values = [texts[own] for own in values]
-        has_suffix = span and (level or span != WHOLE_NAME)
-        return PathField(f"{name}:{span}" if has_suffix else name, values, level, span)
+    def _field(self, place: Place) -> PathField:
+        return PathField(str(place), self.values.at(place), str(place), place.level, place.span)
+
+
+def below(file: Path, root: Path) -> str:
+    """The path of a table from the folder of the images."""
+    return Path(os.path.relpath(file, root)).as_posix()
 
 
 def class_candidates(fields: Iterable[Field]) -> list[Field]:
@@ -138,17 +166,30 @@ def class_candidates(fields: Iterable[Field]) -> list[Field]:
         are_numbers = all(map(str.isdecimal, field.counts))
         return not label_rank(field.name), are_numbers and isinstance(field, PathField), len(field.counts)
 
+    fields = (field for field in fields if not (field.gives_split and all(map(part_named, field.counts))))
     return sorted((field for field in fields if 1 < len(field.counts) <= field.counts.total() / 2), key=rank)
 
 
+def _is_worth_listing(field: PathField, names: int) -> bool:
+    """The end of a name, or a part that many of the names lack, is only listed if it could hold classes."""
+    if not field.span:
+        return True
+    is_end = field.span.first > 1 and field.span.last < 0
+    if field.counts.total() >= MOST * names and not is_end:
+        return True
+    in_words = sum(count for value, count in field.counts.most_common(MOST_CLASSES) if not DIGIT.search(value))
+    return in_words > max(names / 2, 0.8 * field.counts.total())
+
+
 def _different(fields: Iterable[PathField]) -> Iterator[PathField]:
-    """A field with words is no repetition of one with numbers, because classes need words."""
-    seen: dict[int, bool] = {}
+    """A field with words is no repetition of one with numbers, nor is a whole name without its number."""
+    seen: dict[int, tuple[bool, bool]] = {}
     for field in fields:
         if field.divides:
             numbers = {"": 0}
             division = hash(tuple(numbers.setdefault(value, len(numbers)) for value in field.values))
             has_words = not any(map(DIGIT.search, field.counts))
-            if division not in seen or has_words > seen[division]:
-                seen[division] = has_words
+            worth = has_words, has_words and field.span == Span(1, -2) and not all(map(str.isalpha, field.counts))
+            if division not in seen or worth > seen[division]:
+                seen[division] = worth
                 yield field

@@ -1,20 +1,23 @@
 """The files that a user has named: the images without their masks, the tables, and the fields of both."""
 
 import os
-from collections import Counter
 from collections.abc import Iterable
 from contextlib import suppress
 from dataclasses import replace
 from functools import cached_property
 from pathlib import Path
 
-from quorate.orchestrator.discovery.column_fields import column_fields
+from quorate.infra.formats import json_tables
+from quorate.orchestrator.discovery.column_fields import column_fields, with_clear_names
 from quorate.orchestrator.discovery.fields import ColumnField, Field, PathFields
 from quorate.orchestrator.discovery.given_table import images_folder, table_family
 from quorate.orchestrator.discovery.huggingface import is_huggingface
+from quorate.orchestrator.discovery.joined_fields import JoinedFields
+from quorate.orchestrator.discovery.listed_columns import listed_columns
 from quorate.orchestrator.discovery.masks import find_masks, masks_among
 from quorate.orchestrator.discovery.reading import Choices
-from quorate.orchestrator.discovery.tables import Family, TableSearch, tables_among
+from quorate.orchestrator.discovery.sheets import shape
+from quorate.orchestrator.discovery.tables import JOINED_NAME, TABLE_NAME, Family, TableSearch, tables_among
 from quorate.schemas.errors import DataError
 from quorate.workers.data.file_tree import FileTree, folder_entries, list_files
 from quorate.workers.data.path_patterns import has_fields
@@ -22,8 +25,8 @@ from quorate.workers.data.path_patterns import has_fields
 MOST_SIDE_TABLES = 20
 """Tables in and beside the folder whose columns are fields, even if they have no labels."""
 
-COVERED = 1 / 3
-"""A table's columns are listed if it names this share of the images that the fullest table of labels names."""
+MOST_JOINED = 30
+"""Further tables, lists and JSON files for which a join is looked for."""
 
 
 class Files:
@@ -54,12 +57,22 @@ class Files:
     @cached_property
     def side_tables(self) -> list[Path]:
         """The tables in the tree, and those beside its root."""
-        root = self.tree.root
-        tables = [root / path for path in tables_among(self.tree)]
+        return [path for path in self._all_tables if path.suffix.lower() not in (".txt", *json_tables.SUFFIXES)][
+            :MOST_SIDE_TABLES
+        ]
+
+    @cached_property
+    def _all_tables(self) -> list[Path]:
+        trees, above = [self.tree], self.tree.root.parent
         with suppress(DataError):
-            beside = FileTree(root.parent, others=[entry.name for entry in folder_entries(root.parent)])
-            tables += [beside.root / path for path in tables_among(beside)]
-        return [path for path in tables if path.suffix.lower() != ".txt" and path.is_file()][:MOST_SIDE_TABLES]
+            trees.append(FileTree(above, others=[entry.name for entry in folder_entries(above)]))
+        files = (
+            tree.root / path
+            for tree in trees
+            for name in (TABLE_NAME, JOINED_NAME)
+            for path in tables_among(tree, name)
+        )
+        return [file for file in dict.fromkeys(files) if file.is_file()]
 
     @cached_property
     def paths(self) -> PathFields:
@@ -67,21 +80,31 @@ class Files:
         return PathFields(self.tree.images)
 
     @cached_property
-    def columns(self) -> list[ColumnField]:
-        """The columns of all tables that name the images. Raises DataError."""
+    def _direct_columns(self) -> list[ColumnField]:
         return column_fields(self.tables, self.families, self.side_tables)
+
+    @cached_property
+    def joined(self) -> JoinedFields:
+        """Knows how each table is joined to the images. Raises DataError."""
+        return JoinedFields(self.tree, self.paths, self._direct_columns, self.choices.encoding)
+
+    @cached_property
+    def columns(self) -> list[ColumnField]:
+        """The columns of all tables that can be joined to the images. Raises DataError."""
+        direct = self._direct_columns
+        known = {field.table for field in direct} | {own.sheet.file for f in self.families for own, _ in f.members}
+        others = [file for file in self._all_tables if file not in known]
+        alike = {shape(str(file)): file for file in reversed(others)}.values()
+        others.sort(key=lambda file: file not in alike)
+        return with_clear_names([*direct, *self.joined.fields(others[:MOST_JOINED])], self.tree.root)
 
     @cached_property
     def fields(self) -> list[Field]:
         """The fields that are worth showing. Raises DataError."""
         if self.is_huggingface or not self.tree.images:
             return []
-        covered = Counter[Path]()
-        for field in self.columns:
-            covered[field.table] = max(covered[field.table], field.counts.total())
-        best = max((covered[family.file] for family in self.families), default=len(self.tree.images))
-        columns = (field for field in self.columns if field.divides and covered[field.table] >= COVERED * best)
-        return [*self.paths.listed(), *columns]
+        in_paths = self.paths.listed()
+        return [*in_paths, *listed_columns(self.columns, self.families, in_paths)]
 
     def places(self, paths: Iterable[Path]) -> list[int | None]:
         """Where these images are among those of the tree, and so among the values of a field."""

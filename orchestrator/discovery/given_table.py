@@ -74,4 +74,5 @@ def _without_images(file: Path, tree: FileTree, choices: Choices) -> DataError:
         what = "has only one row" if rows else "is empty"
         return DataError(f"{file} {what}", hint="write a header such as path,label and below it a row for each image")
     hint = "name their folder with --root, or the column with --column path=NAME"
+    hint += "; if its rows are patients, name the folder in place of the table"
     return DataError(f"{file}: no column names images under {tree.root}", hint=hint)

@@ -2,10 +2,11 @@
 
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
+from dataclasses import replace
 from pathlib import Path
 
 from quorate.orchestrator.discovery.field_list import values_of
-from quorate.orchestrator.discovery.fields import FILE_NAME, Field, PathField
+from quorate.orchestrator.discovery.fields import Field, PathField
 from quorate.orchestrator.discovery.files import Files
 from quorate.orchestrator.discovery.groups import FEWEST, can_be_split
 from quorate.orchestrator.discovery.options import Option
@@ -13,6 +14,7 @@ from quorate.orchestrator.formatting import counted
 from quorate.schemas.errors import DataError
 from quorate.workers.data.images import Images
 from quorate.workers.data.neighbours import NeighbourRule, has_numbers, has_times, neighbour_keys
+from quorate.workers.data.path_fields import FILE_NAME
 
 NEARLY_ALL = 0.85
 """A field is as good as the best one if it keeps this share of its pairs together."""
@@ -28,7 +30,7 @@ def group_advice(pairs: Pairs, images: Images, files: Files) -> str:
     places = {path: place for place, path in enumerate(images.paths)}
     ties = [(places[one], places[other]) for one, other in pairs]
     fields = [_with_enough_values(field, files) for field in files.fields]
-    fields = [Field(field.name, own) for field, own in zip(fields, values_of(fields, images, files), strict=True)]
+    fields = [replace(field, values=own) for field, own in zip(fields, values_of(fields, images, files), strict=True)]
     best = _best(fields, ties, images) or _best(list(_neighbours(images, files)), ties, images)
     if best is None:
         return "no field keeps most such pairs together; if you know the groups, write them into a table"
@@ -50,7 +52,7 @@ def _neighbours(images: Images, files: Files) -> Iterator[Field]:
     for value in (*times, *blocks):
         with suppress(DataError):
             keys, _ = neighbour_keys(NeighbourRule.model_validate({"neighbours": value}), images, files.tree.root)
-            yield Field(f"neighbours:{value}", keys)
+            yield Field(f"neighbours:{value}", keys, "")
 
 
 def _with_enough_values(field: Field, files: Files) -> Field:
@@ -58,7 +60,8 @@ def _with_enough_values(field: Field, files: Files) -> Field:
     is_in_name = isinstance(field, PathField) and field.level == FILE_NAME
     if len(field.counts) >= FEWEST or not is_in_name or not (folder := files.paths.named("folder-1")):
         return field
-    return Field(f"{folder.name}+{field.name}", list(map("/".join, zip(folder.values, field.values, strict=True))))
+    name = f"{folder.name}+{field.name}"
+    return Field(name, list(map("/".join, zip(folder.values, field.values, strict=True))), name)
 
 
 def _tied(field: Field, ties: Sequence[tuple[int, int]]) -> int:

@@ -51,9 +51,9 @@ def huggingface_reading(tree: FileTree, choices: Choices, cache: Path) -> Readin
 
 def _columns_of(roles: Mapping[str, Sequence[str]], types: Mapping[str, str]) -> dict[str, str | None]:
     """The roles as the data set calls them. Its only fields are its columns. Raises ConfigError."""
+    if any(COLUMN_OF.get(role, "split") == "split" or len(names) > 1 for role, names in roles.items()):
+        raise ConfigError("a data set of Hugging Face has its own split, and one column for each role")
     columns = {COLUMN_OF[role]: next(iter(names), None) for role, names in roles.items()}
-    if "split" in roles or len(roles.get("group", ())) > 1:
-        raise ConfigError("a data set of Hugging Face has its own split, and one column for its groups")
     if unknown := next((name for name in columns.values() if name and name not in types), None):
         raise ConfigError(f"there is no field {unknown!r}", hint=suggestion(unknown, types))
     if (label := columns.get("label")) and types[label] not in ("Value", "ClassLabel"):

@@ -8,15 +8,23 @@ from pathlib import Path
 from typing import Any
 
 from quorate.orchestrator.discovery.files import Files
+from quorate.orchestrator.discovery.sheets import shape
+from quorate.orchestrator.discovery.split_lists import unused_lists
 from quorate.orchestrator.discovery.tables import TABLE_NAME, without_side_files
 from quorate.orchestrator.discovery.true_labels import tables_of
 from quorate.orchestrator.formatting import counted, listed, path_text
 from quorate.schemas.experiment import Data
 from quorate.workers.data._dicom_files import tags_of
-from quorate.workers.data._group_rules import Rule, TableRule, parse_rule
+from quorate.workers.data._group_rules import Rule, TableRule, as_tuple, parse_rule
+from quorate.workers.data.image_tables import table_files
 from quorate.workers.data.images import NO_DOMAIN, Images
+from quorate.workers.data.joined_tables import Join
 from quorate.workers.data.layouts import matching_files
 from quorate.workers.data.table_columns import TARGETS
+from quorate.workers.data.train_test_split import PARTS
+
+FEW_ALIKE = 3
+"""Of more tables whose names differ only in numbers, one is named."""
 
 MOST_OWNERS = 30
 """Owners that are named. Classes are all named."""
@@ -35,6 +43,7 @@ class Origins:
         if data.name == "huggingface":
             self._columns = {role: name for role, name in data.params.items() if isinstance(name, str)}
         self._params: dict[str, Any] = dict(data.params)
+        self._roles = {role: as_tuple(names) for role, names in self._params.get("roles", {}).items()}
         layout = self._params.get("layout", usual)
         self._layout = " and ".join([layout] if isinstance(layout, str) else layout)
 
@@ -42,7 +51,7 @@ class Origins:
     def of_classes(self) -> str:
         """A few words, such as `the column 'dx' of labels.csv`."""
         flags = [name for table in self._tables[:1] for name in table.roles.flags]
-        file = f" of {_short(self._params['file'])}" if self._tables and "{class" not in self._layout else ""
+        file = f" of {_short(self._params['file'])}" if self._tables and not self._is_chosen("class") else ""
         return (f"the columns {', '.join(flags)}" if flags else self._of("class", *TARGETS)) + file
 
     @property
@@ -54,13 +63,13 @@ class Origins:
         return (
             self._of("owner", "client")
             if images.clients
-            else self._of("domain" if "{domain" in self._layout else "owner", "domain")
+            else self._of("domain" if self._is_chosen("domain") else "owner", "domain")
         )
 
     def domains(self) -> list[str]:
         """A line on the domains, if the data have some beside their owners."""
         images = self._images
-        are_named = "domain" in self._columns or "{domain" in self._layout
+        are_named = "domain" in self._columns or self._is_chosen("domain")
         names = listed(sorted(set(images.domains)), MOST_OWNERS)
         return [f"domains from {self._of('domain', 'domain')}: {names}"] if images.clients and are_named else []
 
@@ -69,7 +78,7 @@ class Origins:
         images, rules = self._images, self._params.get("groups", ())
         if not (count := len(set(images.groups) - {""})):
             return "no groups: each image counts as independent"
-        ways = [self._of("group", "group")] if "group" in self._columns or "{group" in self._layout else []
+        ways = [self._of("group", "group")] if "group" in self._columns or self._is_chosen("group") else []
         ways += [_rule_text(parse_rule(rule)) for rule in (rules if isinstance(rules, list | tuple) else [rules])]
         ways += ["the DICOM tags"] if any(map(tags_of, images.paths)) else []
         alone = images.groups.count("")
@@ -79,6 +88,8 @@ class Origins:
     @property
     def of_split(self) -> str:
         """A few words; empty if the data give no split."""
+        if parts := [f"{' and '.join(self._roles[part])} as {part}" for part in PARTS if part in self._roles]:
+            return ", ".join(parts)
         if lists := self._params.get("split_lists"):
             return f"the lists {lists}"
         return self._of("split", "split") if self._images.parts or self._images.splits else ""
@@ -88,8 +99,19 @@ class Origins:
         """Those of the tables that were read."""
         return list(dict.fromkeys(name for table in self._tables for name in table.roles.ignored))
 
+    def joins(self) -> list[str]:
+        """A line for each table that does not name the images itself."""
+        joins = {table: Join.model_validate(join) for table, join in self._params.get("tables", {}).items()}
+        return [f"in {table}, {join}" for table, join in joins.items() if join.matches]
+
+    def _is_chosen(self, role: str) -> bool:
+        """Whether `roles` or the layout gives a role."""
+        return role in self._roles or f"{{{role}" in self._layout
+
     def _of(self, field: str, *columns: str) -> str:
         """field, columns: what a layout and a table call the role."""
+        if field in self._roles:
+            return (" and " if field == "group" else ", or else ").join(self._roles[field])
         if name := next((name for role, name in self._columns.items() if role in columns), None):
             return f"the column {name!r}"
         if f"{{{field}" in self._layout:
@@ -111,6 +133,7 @@ def origins(images: Images, data: Data) -> Iterator[str]:
     yield found.groups()
     if found.of_split:
         yield f"split from {found.of_split}; the images of all parts are used"
+    yield from found.joins()
     if found.unused_columns:
         yield f"columns that were not used: {', '.join(found.unused_columns)}"
 
@@ -129,16 +152,23 @@ def unused_tables(files: Files, data: Data) -> list[str]:
     found = {tree.root / path for path in without_side_files(named, tree) if not path.lower().endswith(".txt")}
     found |= {
         *files.side_tables,
+        *(field.table for field in files.columns if field.column and field.table.is_file()),
         *(own.sheet.file for family in files.families for own, _ in family.members if len(own.whole.rows) > 5),
     }
     params: dict[str, Any] = dict(data.params)
-    used = set(matching_files(params["file"])) if data.name == "csv" else set()
+    used = set(table_files(params["file"], params.get("skip_tables", ()))) if data.name == "csv" else set()
     root = params.get("root") or next(iter(used), tree.root / "table").parent
     patterns = [rule["table"] for rule in params.get("groups", ()) if isinstance(rule, dict) and "table" in rule]
-    for pattern in filter(None, (*patterns, params.get("split_lists"))):
-        used |= set(matching_files(root / pattern))
-    names = sorted(set(map(_short, found)) - set(map(_short, used)))
-    return [f"tables that were not used: {listed(names, MOST_OWNERS)}"] if names else []
+    for pattern in filter(None, (*patterns, *params.get("tables", ()), params.get("split_lists"))):
+        used |= set(matching_files(root / pattern, reads_json=True))
+    alike: dict[str, list[str]] = {}
+    for name in sorted(set(map(_short, found)) - set(map(_short, used))):
+        alike.setdefault(shape(name), []).append(name)
+    names = [
+        ", ".join(own) if len(own) <= FEW_ALIKE else f"{own[0]} and {len(own) - 1:,} like it" for own in alike.values()
+    ]
+    lines = [f"tables that were not used: {listed(names, MOST_OWNERS)}"] if names else []
+    return lines + unused_lists(tree, used)
 
 
 def _field_in(layout: str, role: str) -> str:

@@ -1,7 +1,6 @@
 """One way to read a user's files."""
 
 import os
-import re
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
@@ -14,15 +13,16 @@ from quorate.schemas.validation_errors import suggestion
 from quorate.workers.data.layouts import check_layout
 from quorate.workers.data.path_patterns import Exclusions
 from quorate.workers.data.table_columns import COLUMNS, TARGETS
+from quorate.workers.data.train_test_split import PARTS
 
 COLUMN_OF = {"class": "label", "owner": "client", "group": "group", "split": "split", "domain": "domain"}
 """The roles that a field can have, each with its name among the columns of a table."""
 
-_LISTS = re.compile(r".*\{split\}[^:]*")
-"""A pattern of split lists. A column of such tables has a colon: `{split}.csv:usage`."""
+ROLES = (*COLUMN_OF, *PARTS)
+"""A part of the split is a role for some values of a field: `test=fold=1`."""
 
 RoleNames = Mapping[str, str | Sequence[str] | None]
-"""The field of each role, as users give it. A group may have several; None or an empty text means none."""
+"""The field of each role, as users give it. A role may have several; None or an empty text means none."""
 
 
 @dataclass(frozen=True)
@@ -80,9 +80,9 @@ class Choices:
         return in_layout or "class" in self.roles or bool(self.columns.keys() & TARGETS)
 
     @property
-    def split_lists(self) -> str | None:
-        """The pattern of the lists that give the split, if the user has named one in place of a field."""
-        return next((name for name in self.roles.get("split", ()) if _LISTS.fullmatch(name)), None)
+    def names_split(self) -> bool:
+        """Whether the user has said where the split is, or that there is none."""
+        return bool(self.roles.keys() & {"split", *PARTS})
 
     @classmethod
     def checked(
@@ -115,13 +115,16 @@ def _checked_roles(roles: RoleNames, columns: Mapping[str, str | None]) -> dict[
     """Raises ConfigError."""
     found = {}
     for role, names in roles.items():
-        if role not in COLUMN_OF:
-            raise ConfigError(f"there is no role {role!r}", hint=f"the roles are {', '.join(COLUMN_OF)}")
-        if twice := columns.keys() & (TARGETS if role == "class" else [COLUMN_OF[role]]):
+        if role not in ROLES:
+            raise ConfigError(f"there is no role {role!r}", hint=f"the roles are {', '.join(ROLES)}")
+        if twice := columns.keys() & (TARGETS if role == "class" else [COLUMN_OF.get(role, "split")]):
             raise ConfigError(f"the role {role} and the column {min(twice)} say the same", hint="give only one of them")
         found[role] = tuple(filter(None, [names] if isinstance(names, str) else names or ()))
-        if len(found[role]) > 1 and role != "group":
-            raise ConfigError(f"the role {role} has {len(found[role])} fields", hint="only a group can have several")
+        if role in PARTS and (roles.get("split") or not found[role]):
+            raise ConfigError(
+                f"the role {role} needs a field, and replaces the role split",
+                hint=f"write only --role {role}=FIELD=VALUE",
+            )
     if found.get("class") == ():
         raise ConfigError("the role class needs a field", hint="write --role class=folder1, for example")
     return found

@@ -1,183 +1,162 @@
-"""Gives fields the roles that the user has chosen. The roles that the user has not named stay as preselected."""
+"""Gives fields the roles that the user has chosen. The roles that the user has not named stay as preselected.
 
-from collections.abc import Collection, Iterator, Sequence
+Columns of the table that is read go into `columns`. All other fields go into the parameter `roles`.
+"""
+
+from collections import Counter
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from quorate.orchestrator.discovery.column_fields import full_name
-from quorate.orchestrator.discovery.columns import Columns
-from quorate.orchestrator.discovery.fields import ColumnField, Field, PathField
+from quorate.orchestrator.discovery.chosen_fields import Chosen, ChosenFields
+from quorate.orchestrator.discovery.columns import Columns, divide_alike
 from quorate.orchestrator.discovery.files import Files
-from quorate.orchestrator.discovery.folders import reading_of
-from quorate.orchestrator.discovery.layout_roles import ANY_DEPTH, group_pattern, widened, with_roles, without_roles
+from quorate.orchestrator.discovery.folders import SMALL_SHARE, is_unlabelled_test, reading_of
+from quorate.orchestrator.discovery.layout_roles import widened, without_roles
 from quorate.orchestrator.discovery.reading import COLUMN_OF, Reading
 from quorate.orchestrator.discovery.tables import Family
-from quorate.schemas.errors import ConfigError, DataError
-from quorate.schemas.validation_errors import suggestion
-from quorate.workers.data.neighbours import NeighbourRule
+from quorate.schemas.errors import DataError
+from quorate.workers.data.image_texts import FLAGS
+from quorate.workers.data.layouts import match_layout
 from quorate.workers.data.part_names import part_named
-from quorate.workers.data.table_columns import TARGETS, plain
-
-NEIGHBOURS = "neighbours:"
+from quorate.workers.data.table_columns import TARGETS
+from quorate.workers.data.train_test_split import PARTS
 
 
 class Roles:
-    """The fields that `--role` names. Raises ConfigError, DataError.
+    """The readings with the fields that `--role` names. Raises ConfigError, DataError.
 
-    chosen: those of each role but `group`; several together are one value. groups: for each way to tie images, its
-    fields or its rule. has_owners: the preselected reading takes owners from paths. If not, no other reading may.
+    has_owners: the preselected reading takes owners from paths. If not, no other reading may.
     """
 
     def __init__(self, files: Files, *, has_owners: bool) -> None:
-        self._files, given = files, files.choices.roles
-        self.chosen: dict[str, list[Field]] = {}
-        without_field = ("group", "split") if files.choices.split_lists else ("group",)
-        for role in (role for role in COLUMN_OF if given.get(role) and role not in without_field):
-            self.chosen[role] = self._fields(role, *given[role])
-        self.groups = [self._group(name) for name in given.get("group", ())]
+        self._files, self._chosen = files, ChosenFields(files)
+        if not (files.choices.names_split or self.table_of_classes):
+            self._chosen.add_split_of_classes()
+        given = {"split" if role in PARTS else role for role in files.choices.roles}
         self._given = {*given, *(["domain"] if "owner" in given else [])}  # else the old owners remain as domains
         self._not_in_paths = self._given if has_owners else self._given | {"owner"}
-        self.family = self._one_family()
 
     @property
-    def classes(self) -> Field | None:
-        """The first field of the classes, if the user has named them."""
-        return self.chosen["class"][0] if "class" in self.chosen else None
+    def table_of_classes(self) -> Family | None:
+        """The table that has the chosen classes, if the data set `csv` can read them as its labels."""
+        return next(map(self._family_of, self._chosen.of("class")), None)
 
     def of_table(self, family: Family) -> Reading:
         """The reading in which a table gives the classes."""
-        if self.family and self.family.file != family.file:
-            raise _two_tables(family.file, self.family.file)
         reading = self._table_reading(family)
-        layout, cleared = reading.params.get("layout", [ANY_DEPTH]), self._not_in_paths
-        if not reading.are_domains_owners:
-            layout, cleared = [text.replace("{owner}", "{domain}") for text in layout], cleared - {"domain"}
-        layout = self._layout(layout, cleared)
-        where = {} if layout == [ANY_DEPTH] else {"root": self._files.tree.root, "layout": layout}
-        return self._with_rules(reading.changed(where), family)
+        if layout := reading.params.get("layout"):
+            cleared = self._not_in_paths | set(self._taken(layout))
+            if not reading.are_domains_owners:
+                layout, cleared = [text.replace("{owner}", "{domain}") for text in layout], cleared - {"domain"}
+            if "{split}" in str(reading.params["file"]):
+                cleared -= {"split"}  # it still tells which images a table means
+            reading = reading.changed({"layout": [without_roles(text, cleared) for text in layout]})
+        return self._with_other_fields(reading, family)
 
     def of_folders(self, layout: Sequence[str], family: Family | None) -> Reading:
-        """The reading in which the paths give the classes. layout, family: the preselected ones, for other roles."""
-        family = self.family or family
-        layout = self._layout(layout, self._not_in_paths)
-        if "{class" not in layout[0]:
-            taken = [own[0].name for own in (*self.chosen.values(), self._group_folder()) if own]
-            message = f"{' or '.join(taken)} has the classes, and now has another role"
-            raise DataError(message, hint="name the classes too, with --role class=FIELD")
-        reading = reading_of(self._files.tree, layout)
+        """The reading in which other fields give the classes. layout, family: the preselected ones, for other roles."""
+        chosen = (self._family_of(own) for own in self._chosen.all if own.role != "group")
+        family = next(filter(None, chosen), None) or (family if len(self._chosen.of("class")) < 2 else None)
+        tree, layout = self._files.tree, self._layout(layout)
+        reading = reading_of(tree, layout)
+        if classes := self._chosen.values("class"):
+            read = match_layout(tree, layout)
+            labels = {path: name for path, name in zip(tree.images, classes, strict=True) if name}
+            counts = Counter(name for path, name in labels.items() if path in read)
+            reading = replace(reading, classes=counts, dropped=[path for path in reading.dropped if path in labels])
         if family:
             of_table = self._table_reading(family)
             table = of_table.params
             columns = {role: name for role, name in table.get("columns", {}).items() if role not in TARGETS}
-            kept = {key: table[key] for key in ("file", "header", "complete_split", "encoding") if key in table}
+            kept = {
+                key: table[key]
+                for key in ("file", "skip_tables", "header", "complete_split", "encoding")
+                if key in table
+            }
             params = {**kept, **reading.params, "columns": {**columns, "label": None}}
             reading = replace(reading, name="csv", params=params, are_domains_owners=of_table.are_domains_owners)
-        return self._with_rules(reading, family)
+        return self._with_other_fields(reading, family)
 
-    def _fields(self, role: str, name: str) -> list[Field]:
-        """The fields in a text such as `folder1+name:2`."""
-        fields = [found] if (found := self._field(name)) else [self._known(own) for own in name.split("+")]
-        are_paths = [isinstance(field, PathField) for field in fields]
-        can_be_joined = role == "group" or (role == "class" and len(fields) == 2) if all(are_paths) else role == "class"
-        if len(fields) > 1 and not (can_be_joined and len(set(are_paths)) == 1):
-            hint = "a group may join parts of the path; a class may join two of them, or columns with 0 and 1"
-            raise ConfigError(f"--role {role}={name}: these fields cannot be joined", hint=hint)
-        if empty := next((field for field in fields if not field.counts), None):
-            raise DataError(f"no image has the field {empty.name}", hint=f"one of them is {self._files.tree.images[0]}")
-        if role == "split" and "train" not in map(part_named, fields[0].counts):
-            values = ", ".join(sorted(fields[0].counts)[:4])
-            raise DataError(f"{name} has no value such as train and test, but {values}", hint="choose another field")
-        return fields
-
-    def _field(self, name: str) -> Field | None:
-        files = self._files
-        try:
-            if found := files.paths.named(name):
-                return found
-        except ValueError as e:
-            raise ConfigError(f"the field {name}: {e}") from None
-        names = ((field, (field.title, full_name(field, files.tree.root))) for field in files.columns)
-        columns = [field for field, own in names if plain(name) in map(plain, own)]
-        table = self.classes.table if isinstance(self.classes, ColumnField) else None
-        return min(columns, key=lambda field: field.table != table, default=None)
-
-    def _known(self, name: str) -> Field:
-        if found := self._field(name):
-            return found
-        raise ConfigError(
-            f"there is no field {name!r}", hint=suggestion(name, [own.name for own in self._files.fields])
+    def _family_of(self, chosen: Chosen) -> Family | None:
+        """The table whose `columns` can give this role, if there is one."""
+        columns, rivals = chosen.columns, self._chosen.of(chosen.role)
+        if len(rivals) > 1 or chosen.role in PARTS or len(columns) < len(chosen.fields):
+            return None
+        if not (family := columns[0].family) or any(field.table != family.file for field in columns):
+            return None
+        values = {value for field in columns for value in field.counts}
+        if len(columns) > 1:
+            are_flags = all(value.lower() in FLAGS for value in values) and all(field.is_filled for field in columns)
+            return family if chosen.role == "class" and are_flags and columns[0].join.header else None
+        return (
+            None if chosen.role == "split" and not (all(map(part_named, values)) and columns[0].is_filled) else family
         )
 
-    def _group(self, name: str) -> list[Field] | NeighbourRule:
-        if not name.startswith(NEIGHBOURS):
-            return self._fields("group", name)
-        try:
-            return NeighbourRule.model_validate({"neighbours": name.removeprefix(NEIGHBOURS)})
-        except ValueError:
-            hint = "write neighbours:20 for blocks of 20 running numbers, or neighbours:5min for visits"
-            raise ConfigError(f"--role group={name} names no count and no duration", hint=hint) from None
-
-    def _one_family(self) -> Family | None:
-        """The table that must be read. A rule can take groups from any other."""
-        columns = [field for fields in self.chosen.values() for field in fields if isinstance(field, ColumnField)]
-        columns += [field for field in self._group_columns() if not field.rule]
-        if other := next((field for field in columns if field.table != columns[0].table), None):
-            raise _two_tables(columns[0].table, other.table)
-        if columns and not columns[0].family:
-            message = f"{columns[0].table} names the images by two columns, so it can only give groups"
-            raise DataError(message, hint="add a column with the names of the files")
-        return columns[0].family if columns else None
-
-    def _group_columns(self) -> Iterator[ColumnField]:
-        return (way[0] for way in self.groups if isinstance(way, list) and isinstance(way[0], ColumnField))
-
-    def _own_group(self, family: Family | None) -> ColumnField | None:
-        """The column of groups in the table that is read."""
-        return next((field for field in self._group_columns() if family and field.table == family.file), None)
+    def _is_in(self, family: Family | None, chosen: Chosen) -> bool:
+        own = self._family_of(chosen)
+        return bool(own and family and own.file == family.file)
 
     def _table_reading(self, family: Family) -> Reading:
-        names = {role: [f.column for f in own if isinstance(f, ColumnField)] for role, own in self.chosen.items()}
-        names["group"] = [group.column] if (group := self._own_group(family)) else []
+        names = {own.role: [f.column for f in own.columns] for own in self._chosen.all if self._is_in(family, own)}
         columns = {COLUMN_OF[role]: next(iter(names.get(role, ())), None) for role in self._given - {"class"}}
         chosen, classes = {**self._files.choices.columns, **columns}, names.get("class", [])
         members = [(Columns(own.whole, chosen, classes), fields) for own, fields in family.members]
-        reading = self._files.tables.reading(family.file, members)
-        file = without_roles(str(family.file), self._given & {"split"})
+        reading = self._files.tables.reading(family.file, members, family.skipped)
+        file = without_roles(str(family.file), {"split"} if self._files.choices.roles.get("split") == () else ())
         if "{owner}" in file and "owner" in self._not_in_paths:  # the field still tells whose images a table means
             file, reading = file.replace("{owner}", "{domain}"), replace(reading, are_domains_owners=False)
         return reading.changed({"file": Path(file)})
 
-    def _layout(self, layout: Sequence[str], cleared: Collection[str]) -> list[str]:
-        """The layout without some roles, and with the chosen fields in theirs."""
-        placed = {role: own for role, own in self.chosen.items() if isinstance(own[0], PathField)}
-        if folder := self._group_folder():
-            placed["group"] = folder
-        fields = {role: [field for field in own if isinstance(field, PathField)] for role, own in placed.items()}
+    def _layout(self, layout: Sequence[str]) -> list[str]:
+        """The layout without the roles that other fields have now. Raises DataError if that leaves no classes."""
+        files, classes = self._files, self._chosen.of("class")
+        cleared = self._not_in_paths | set(self._taken(layout))
         layout = [without_roles(text, cleared) for text in layout]
-        if "class" in fields and not self._files.choices.layout:
-            return [widened(layout[0], fields, self._files.tree)]
-        return with_roles(layout, fields)
+        if files.choices.layout:
+            return layout
+        if any(not own.columns for own in self._chosen.of("split", *PARTS)):
+            layout = [text.replace("{part}", "*") for text in layout]
+        if not classes:
+            return layout
+        paths = [path for path, name in zip(files.tree.images, self._chosen.values("class"), strict=True) if name]
+        if any(own.columns for own in classes):
+            return [widened(layout[0], paths, 1.0)]
+        has_split = bool(self._chosen.of("split", *PARTS))
+        return [
+            widened(layout[0], [path for path in paths if has_split or not is_unlabelled_test(path)], 1 - SMALL_SHARE)
+        ]
 
-    def _group_folder(self) -> list[Field] | None:
-        """The first group that is a single folder. A layout finds it at any depth, which a rule cannot."""
-        ways = (way for way in self.groups if isinstance(way, list) and len(way) == 1)
-        return next((way for way in ways if isinstance(way[0], PathField) and way[0].level), None)
+    def _taken(self, layout: Sequence[str]) -> Iterator[str]:
+        """The roles of a layout whose values now have another role. Raises DataError if these are the classes."""
+        tree = self._files.tree
+        fields = [
+            field
+            for own in self._chosen.all
+            if not own.columns
+            for field in own.fields
+            if own.role != "group" or len(own.fields) == 1
+        ]
+        matches = match_layout(tree, layout) if fields else {}
+        places = [place for place, path in enumerate(tree.images) if path in matches]
+        for role in set(next(iter(matches.values()), ())) - self._given:
+            values = [found.get(role) for found in matches.values()]
+            for field in fields:
+                own = [field.values[place] for place in places]
+                if role == "class" and own == values:
+                    message = f"{field.name} has the classes, and now has another role"
+                    raise DataError(message, hint="name the classes too, with --role class=FIELD")
+                if own == values or (role in ("owner", "domain") and divide_alike(own, values)):
+                    yield role
 
-    def _with_rules(self, reading: Reading, family: Family | None) -> Reading:
-        rules, folder, column = list[Any](), self._group_folder(), self._own_group(family)
-        for way in self.groups:
-            if isinstance(way, NeighbourRule):
-                rules.append(way.model_dump())
-            elif isinstance(way[0], ColumnField) and way[0] is not column:
-                if not way[0].rule:
-                    raise DataError(f"{way[0].table} has no header, so only one of its columns can give groups")
-                rules.append(way[0].rule.model_dump(mode="json", exclude_none=True))
-            elif isinstance(way[0], PathField) and (way is not folder or column):
-                rules.append(group_pattern([f for f in way if isinstance(f, PathField)], self._files.paths.depths))
-        return reading.changed({"groups": rules}) if rules else reading
-
-
-def _two_tables(one: Path, other: Path) -> DataError:
-    hint = "only groups can come from a second table; name the table instead of the folder, or join the two"
-    return DataError(f"the roles need two tables, {one} and {other}", hint=hint)
+    def _with_other_fields(self, reading: Reading, family: Family | None) -> Reading:
+        """A rule of `groups` finds the row of every file with its name, so also of a copy in another folder."""
+        rules, others = list[Any](rule.model_dump() for rule in self._chosen.neighbours), list[Chosen]()
+        for own in (own for own in self._chosen.all if not self._is_in(family, own)):
+            if own.role == "group" and len(own.fields) == 1 and own.columns and (rule := own.columns[0].rule):
+                rules.append(rule.model_dump(mode="json", exclude_none=True))
+            else:
+                others.append(own)
+        root = {"root": self._files.tree.root} if others or len(rules) > len(self._chosen.neighbours) else {}
+        return reading.changed({**root, **self._chosen.params(others), **({"groups": rules} if rules else {})})

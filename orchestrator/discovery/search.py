@@ -8,7 +8,7 @@ from pathlib import Path
 
 from quorate.orchestrator.discovery.doubts import MOSTLY
 from quorate.orchestrator.discovery.field_list import class_answers
-from quorate.orchestrator.discovery.fields import DIGIT, FILE_NAME, ColumnField, Field, PathField, class_candidates
+from quorate.orchestrator.discovery.fields import DIGIT, ColumnField, Field, PathField, class_candidates
 from quorate.orchestrator.discovery.files import Files
 from quorate.orchestrator.discovery.folders import (
     folder_readings,
@@ -17,13 +17,12 @@ from quorate.orchestrator.discovery.folders import (
     without_usual_layout,
 )
 from quorate.orchestrator.discovery.huggingface import huggingface_reading
-from quorate.orchestrator.discovery.layout_roles import ANY_DEPTH
-from quorate.orchestrator.discovery.levels import Level
+from quorate.orchestrator.discovery.levels import Level, layout_of, levels_of
 from quorate.orchestrator.discovery.masks import masks_among
 from quorate.orchestrator.discovery.options import Answer, Option, Question
 from quorate.orchestrator.discovery.reading import Choices, Reading
 from quorate.orchestrator.discovery.roles import Roles
-from quorate.orchestrator.discovery.split_lists import with_chosen_lists, with_lists
+from quorate.orchestrator.discovery.split_lists import with_lists
 from quorate.orchestrator.discovery.tables import Family
 from quorate.schemas.errors import DataError
 from quorate.schemas.names import separator_variants
@@ -31,6 +30,7 @@ from quorate.workers.data.file_tree import FileTree, left_out
 from quorate.workers.data.layouts import refuse_without_images
 from quorate.workers.data.other_sources import other_source
 from quorate.workers.data.part_names import part_named
+from quorate.workers.data.path_fields import FILE_NAME
 from quorate.workers.data.path_patterns import PathPattern, literal
 from quorate.workers.data.table_columns import TARGETS
 
@@ -42,7 +42,7 @@ NEAR = 1.5
 
 MOST_OTHERS = 3
 
-LAYOUT_HINT = "say where the classes are, e.g. --layout '{class}/*' or --layout '{class}_*', or name a table of labels"
+LAYOUT_HINT = "say where the classes are, e.g. --layout '{class}_*' or --role class=FIELD, or name a table of labels"
 
 _UNLABELLED = re.compile(r"(un|not?[ _-]?)(label+(ed|s)?|sorted|classified|annotated)([ _-]?(images|data))?", re.I)
 """The name of a folder whose images have no class yet."""
@@ -84,18 +84,28 @@ def _chosen(files: Files) -> Reading:
             raise
         best = None
     roles = Roles(files, has_owners=best is None or "{owner" in str(best.params))
-    if isinstance(roles.classes, ColumnField) and roles.family:
-        return roles.of_table(roles.family)
+    if table := roles.table_of_classes:
+        return roles.of_table(table)
     family = next((own for own in files.families if best and own.file == best.params.get("file")), None)
-    if family and not roles.classes:
+    if family and "class" not in files.choices.roles:
         return roles.of_table(family)
     if not (best and best.name == "folder"):
-        best = None if files.choices.layout else next(iter(_ranked(_by_folders(files.tree))), None)
-    layout = best.params["layout"] if best else files.choices.layout or [ANY_DEPTH]
+        best = (
+            None
+            if files.choices.layout
+            else next(filterfalse(_has_parts_as_classes, _ranked(_by_folders(files.tree))), None)
+        )
+    layout = best.params["layout"] if best else files.choices.layout or [_without_any_class(files)]
     reading = roles.of_folders(layout, family if family and (files.is_table or _has_other_roles(family)) else None)
     if best and "exclude" in best.params:  # folders of images without a label
         return reading.changed({"exclude": best.params["exclude"]}, *best.notes)
     return reading
+
+
+def _without_any_class(files: Files) -> str:
+    """The layout of most images, with their split if folders give one."""
+    paths = [path for path in files.tree.images if path.count("/") == files.paths.depths[0]]
+    return layout_of(levels_of(files.tree.root, paths), {})
 
 
 def _has_other_roles(family: Family) -> bool:
@@ -113,9 +123,7 @@ def _excluding(reading: Reading, patterns: list[str], notes: list[str]) -> Readi
 def _finished(reading: Reading, files: Files) -> Reading:
     """The reading as it would be written down."""
     choices = files.choices
-    if choices.split_lists:
-        reading = with_chosen_lists(reading, files.tree, choices.split_lists)
-    elif "split" not in choices.roles:
+    if not choices.names_split:
         reading = with_lists(reading, files.tree)
     if reading.name == "folder" and not (choices.layout or choices.roles):
         reading = without_usual_layout(reading)
@@ -202,11 +210,11 @@ def _without_classes(files: Files) -> DataError:
         return DataError(f"{tree.root} has no table that names its images", hint="name the table in its place")
     if choices.layout:
         return DataError(f"the layout has no {{class}}, and {tree.root} has no table of labels", hint=LAYOUT_HINT)
+    candidates = [field for field in class_candidates(files.fields) if not _names_groups(field, tree)]
+    if words := [own for own in candidates if isinstance(own, ColumnField) or not any(map(DIGIT.search, own.counts))]:
+        return Question(f"{tree.root}: which field has the classes?", [*class_answers(words), *_as_layout(words[0])])
     if other := other_source(tree.root / path for path in tree.others):
         return DataError(f"no classes were found, and {other.message}", hint=other.hint)
-    candidates = [field for field in class_candidates(files.fields) if not _names_groups(field, tree)]
-    if words := [field for field in candidates if not any(map(DIGIT.search, field.counts))]:
-        return Question(f"{tree.root}: which field has the classes?", [*class_answers(words), *_as_layout(words[0])])
     folders = {(tree.root / path).parent for path in tree.images}
     if len(folders) == 1 and tree.root not in folders:
         message = f"{tree.root} has a single class, {folders.pop().name!r}: a classifier needs two"

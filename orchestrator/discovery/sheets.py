@@ -104,10 +104,11 @@ def _below_header(table: Table, index: ImageIndex) -> Table:
 def _is_like_a_row(cells: Sequence[str], row: Sequence[str], index: ImageIndex) -> bool:
     """Whether the cells name an image as the row does, and so are no header, although that image is missing."""
     pairs = ((cell, name) for cell, name in zip(cells, row, strict=False) if index.candidates(name, {}))
-    return any(stem(cell) != cell or _shape(cell) == _shape(name) for cell, name in pairs)
+    return any(stem(cell) != cell or shape(cell) == shape(name) for cell, name in pairs)
 
 
-def _shape(text: str) -> str:
+def shape(text: str) -> str:
+    """What texts have in common that differ only in their numbers."""
     return re.sub(r"\d+", "0", text)
 
 

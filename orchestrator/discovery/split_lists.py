@@ -2,11 +2,10 @@
 
 import re
 from collections import defaultdict
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from pathlib import Path
 
 from quorate.infra.files import open_regular
-from quorate.orchestrator.discovery.options import Option
 from quorate.orchestrator.discovery.reading import Reading
 from quorate.orchestrator.discovery.table_rows import parts_in
 from quorate.orchestrator.discovery.tables import without_side_files
@@ -22,7 +21,6 @@ from quorate.workers.data.path_patterns import PathPattern, first_match, literal
 LIST_NAME = re.compile(rf"(.*/)?([^/]*[ _-])??({PART_NAME})([ _-]?(?:list|files|split)?\.(?:txt|lst|csv))", re.I)
 LOOSE_NAME = re.compile(rf"(.*[ _-])?(?i:{PART_NAME}(list|val)?)(?![a-z]).*")
 """The name of a list with further words, such as `trainCT_COVID.txt`. It may be no split, so it is only named."""
-STARTS_WITH_PART = re.compile(rf"(.*/)?({PART_NAME})([^/]*)", re.I)
 
 CURE = "add --role split=PATTERN, with {split} in place of train or test"
 
@@ -34,42 +32,31 @@ COVERED = 0.9
 
 
 def with_lists(reading: Reading, tree: FileTree) -> Reading:
-    """The reading with the split that lists with plain names give, and notes on the lists that it does not use."""
-    if "{split" in str(reading.params) or "complete_split" in reading.params:
+    """The reading with the split that lists with plain names give, or with notes on why they give none."""
+    if reading.name != "folder" or "{split" in str(reading.params["layout"]):
         return reading
-    lists = [path for path in _lists(tree) if tree.root / path != reading.params.get("file")]
-    if reading.name != "folder":
-        return reading.changed({}, *_unused(lists, "give the table a column `split`"))
-    notes, patterns = [], _patterns(tree)
-    for pattern in patterns:
-        if not (problem := _problem(pattern, reading, tree, COVERED)):
-            return reading.changed({"split_lists": pattern}, *_unused(_outside([pattern], lists), CURE))
+    notes = []
+    for pattern in _patterns(tree):
+        if not (problem := _problem(pattern, reading, tree)):
+            return reading.changed({"split_lists": pattern})
         notes.append(f"the split in {pattern} is not used: {problem}")
-    left = _outside(patterns, lists)
-    fitting = next((pattern for pattern in _loose_patterns(left) if not _problem(pattern, reading, tree, 0)), None)
-    return reading.changed(
-        {}, *notes, *_unused(left, f"add {Option(roles={'split': (fitting,)})}" if fitting else CURE)
-    )
+    return reading.changed({}, *notes)
 
 
-def with_chosen_lists(reading: Reading, tree: FileTree, pattern: str) -> Reading:
-    """The reading with the split of the lists that a pattern matches. Raises DataError."""
-    if reading.name != "folder":
-        raise DataError("lists cannot split the images of a table", hint="give the table a column `split`")
-    notes = _unused(_outside([pattern], _lists(tree)), CURE)
-    if problem := _problem(pattern, reading, tree, COVERED):
-        notes.append(f"warning: the split in {pattern} may not be meant: {problem}")
-    return reading.changed({"split_lists": pattern}, *notes)
+def unused_lists(tree: FileTree, used: Collection[Path]) -> list[str]:
+    """A line on the text files that seem to give a split and are not among these, or none."""
+    lists = [path for path in _lists(tree) if tree.root / path not in used]
+    return [f"not used as a split: {listed(lists, MOST_NAMED)} (to keep it, {CURE})"] if lists else []
 
 
-def _problem(pattern: str, reading: Reading, tree: FileTree, share: float) -> str:
-    """Why these lists give no split of this share of the images; empty if they do."""
+def _problem(pattern: str, reading: Reading, tree: FileTree) -> str:
+    """Why these lists give no split of nearly all images; empty if they do."""
     images = [ListedImage(NO_DOMAIN, "", tree.root / path) for path in match_layout(tree, reading.params["layout"])]
     try:
         covered = len(with_split_lists(Listing(images), tree.root, pattern).images)
     except DataError as e:
         return e.message
-    return "" if covered >= share * len(images) else f"it lists only {covered:,} of {len(images):,} images"
+    return "" if covered >= COVERED * len(images) else f"it lists only {covered:,} of {len(images):,} images"
 
 
 def _outside(patterns: Sequence[str], lists: Sequence[str]) -> list[str]:
@@ -79,21 +66,6 @@ def _outside(patterns: Sequence[str], lists: Sequence[str]) -> list[str]:
     except ValueError as e:
         raise DataError(str(e)) from None
     return [path for path in lists if first_match(compiled, path) is None]
-
-
-def _loose_patterns(lists: Sequence[str]) -> list[str]:
-    """Patterns to offer for lists whose names begin with their part: for all of them, and then for each ending."""
-    found = [match for path in lists if (match := STARTS_WITH_PART.fullmatch(path))]
-    if not {"train"} < {part_named(match[2]) for match in found}:
-        return []
-    folders = {match[1] or "" for match in found}
-    start = literal(min(folders)) if len(folders) == 1 else "**/"
-    endings = [f"*{Path(found[0][0]).suffix}", *sorted({literal(match[3]) for match in found})]
-    return [f"{start}{{split}}{ending}" for ending in endings[:MOST_NAMED]]
-
-
-def _unused(lists: Sequence[str], cure: str) -> list[str]:
-    return [f"not used as a split: {listed(lists, MOST_NAMED)} (to keep it, {cure})"] if lists else []
 
 
 def _lists(tree: FileTree) -> list[str]:

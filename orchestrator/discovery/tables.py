@@ -2,25 +2,27 @@
 
 import re
 from collections import Counter
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from functools import cached_property
 from pathlib import Path
 from posixpath import basename, splitext
 from typing import Any, NamedTuple
 
-from quorate.orchestrator.discovery.columns import MOST_OPTIONS, Columns, divide_alike, label_rank
+from quorate.orchestrator.discovery.columns import MOST_OPTIONS, ROLE_NAMES, Columns, divide_alike, label_rank
 from quorate.orchestrator.discovery.levels import Level, layout_of, levels_of, role
 from quorate.orchestrator.discovery.reading import Choices, Reading
-from quorate.orchestrator.discovery.sheets import read_sheet
+from quorate.orchestrator.discovery.sheets import read_sheet, shape
+from quorate.orchestrator.discovery.table_patterns import table_patterns
 from quorate.orchestrator.discovery.table_rows import Row, parts_in, rows_of
 from quorate.schemas.errors import DataError
 from quorate.workers.data.file_tree import FileTree
 from quorate.workers.data.image_index import ImageIndex
-from quorate.workers.data.layouts import match_layout
-from quorate.workers.data.part_names import PART_NAME, part_named
-from quorate.workers.data.path_patterns import Fields, PathPattern, literal
+from quorate.workers.data.layouts import match_layout, matching_files
+from quorate.workers.data.part_names import part_named
+from quorate.workers.data.path_patterns import Fields, PathPattern
 
 TABLE_NAME = re.compile(r".*\.(csv|tsv|txt|lst|xlsx?|xlsb|ods)", re.IGNORECASE)
+JOINED_NAME = re.compile(rf"{TABLE_NAME.pattern}|.*\.jsonl?", re.IGNORECASE)
 NOT_LABELS = re.compile(r"submission|predictions?|readme|licen[sc]e|requirements", re.IGNORECASE)
 CLEAR_LABEL = re.compile(r"label|class|diagnosis|dx|target", re.IGNORECASE)
 """With such a word in its name, a column overrules folders that could be classes."""
@@ -28,15 +30,22 @@ CLEAR_LABEL = re.compile(r"label|class|diagnosis|dx|target", re.IGNORECASE)
 MOST_TABLES = 200
 """Files that are tried as tables, the highest in the tree first."""
 
+MOST_ALIKE = 5
+"""If so many workbooks whose names differ only in numbers name no image, the others are not opened."""
+
 FEW_NAMESAKES = 5
 """If more files of one type have the names of images, they are side files and not tables."""
 
 
 class Family(NamedTuple):
-    """Tables that one set of parameters reads. file: their path or pattern. members: each with its path's fields."""
+    """Tables that one set of parameters reads. file: their path or pattern. members: each with its path's fields.
+
+    skipped: the files that the pattern matches too, but that have no labels or are excluded.
+    """
 
     file: Path
     members: Sequence[tuple[Columns, Fields]]
+    skipped: Sequence[str] = ()
 
 
 class TableSearch:
@@ -60,8 +69,9 @@ class TableSearch:
         """The tables in the tree that may have labels."""
         tables, found = self._open_all(), []
         while tables:
-            pattern, family = self._largest_family(tables)
-            found.append(Family(self.tree.root / pattern, [(tables.pop(path), own) for path, own in family.items()]))
+            found.append(family := self._largest_family(tables))
+            members = {columns.sheet.file for columns, _ in family.members}
+            tables = {path: columns for path, columns in tables.items() if columns.sheet.file not in members}
         return found
 
     def open(self, file: Path) -> Columns | None:
@@ -71,15 +81,20 @@ class TableSearch:
             self._opened[file] = Columns(sheet, self.choices.columns) if sheet else None
         return self._opened[file]
 
-    def reading(self, file: Path, tables: Sequence[tuple[Columns, Fields]]) -> Reading:
+    def reading(self, file: Path, tables: Sequence[tuple[Columns, Fields]], skipped: Sequence[str] = ()) -> Reading:
         """The reading of some tables, each with the fields of its path. file: their path or pattern."""
+        tables = sorted(tables, key=lambda table: "labels" not in table[0].roles)  # a short one may show only one each
         first, fields = tables[0]
         rows = [row for columns, own in tables for row in rows_of(columns, own, self.index)]
-        differ = any(columns.params() != first.params() for columns, _ in tables)
         known = {"owner" if name == "client" else name for name in first.roles}
         paths = [row.path for row in rows]
         levels = levels_of(self.tree.root, paths) if len({path.count("/") for path in paths}) == 1 else []
-        params = {"file": file, **self._where(rows, levels, known), **first.params(by_number=differ)}
+        params = {
+            "file": file,
+            **self._where(rows, levels, known),
+            **_common_params([columns for columns, _ in tables]),
+        }
+        params |= {"skip_tables": list(skipped)} if skipped else {}
         others = [*first.other_labels, *(i for i in first.candidates if not label_rank(first.sheet.header[i]))]
         return Reading(
             name="csv",
@@ -96,8 +111,10 @@ class TableSearch:
         )
 
     def _open_all(self) -> dict[str, Columns]:
-        found = {}
+        found, misses = {}, Counter[str]()
         for path in tables_among(self.tree):
+            if misses[shape(path)] >= MOST_ALIKE:
+                continue
             try:
                 columns = self.open(self.tree.root / path)
             except DataError as e:
@@ -105,20 +122,43 @@ class TableSearch:
                 continue
             if columns and (columns.labels or columns.candidates):
                 found[path] = columns
+            misses[shape(path)] += columns is None and path.lower().endswith("xlsx")
         return found
 
-    def _largest_family(self, tables: Mapping[str, Columns]) -> tuple[str, Mapping[str, Fields]]:
-        """The pattern that matches most of these tables and no other file; or else the first table."""
+    def _largest_family(self, tables: Mapping[str, Columns]) -> Family:
+        """The first of these tables, with as many others as one pattern matches."""
         first = next(iter(tables))
-        families: dict[str, Mapping[str, Fields]] = {first: {first: {}}}
-        for text in _patterns(first, {name for path in self.tree.images for name in path.split("/")[:-1]}):
+        families = [Family(self.tree.root / first, [(tables[first], {})])]
+        for text in table_patterns(first, {name for path in self.tree.images for name in path.split("/")[:-1]}):
             pattern = PathPattern(text)
-            family = {path: fields for path in self.tree.others if (fields := pattern.match(path))}
-            varies = all(len({fields[name] for fields in family.values()}) > 1 for name in pattern.fields)
-            is_whole = varies and first in family and family.keys() <= tables.keys()
-            if is_whole and all(tables[path].is_like(tables[first]) for path in family):
-                families[text] = family
-        return max(families.items(), key=lambda item: len(item[1]))
+            files = {path: fields for path in self.tree.others if (fields := pattern.match(path))}
+            own = {path: columns for path in files if (columns := self._like(tables[first], path, tables))}
+            lost = [path for path in files if path not in own and part_named(files[path].get("split", "")) != "test"]
+            varies = all(len({files[path][name] for path in own}) > 1 for name in pattern.fields)
+            if (
+                varies
+                and first in own
+                and not lost
+                and all(not tables[path].labels for path in tables.keys() & files.keys() - own.keys())
+            ):
+                every = (file.relative_to(self.tree.root).as_posix() for file in matching_files(self.tree.root / text))
+                skipped = [path for path in every if path not in own]
+                families.append(Family(self.tree.root / text, [(own[path], files[path]) for path in own], skipped))
+        return max(families, key=lambda family: len(family.members))
+
+    def _like(self, first: Columns, path: str, tables: Mapping[str, Columns]) -> Columns | None:
+        """The columns of a table, if the parameters of the first can read it. It may be too short to show its roles."""
+        if path in tables and tables[path].is_like(first):
+            return tables[path]
+        other = self._opened.get(self.tree.root / path)
+        if not (other and (other.whole.header, other.whole.path) == (first.whole.header, first.whole.path)):
+            return None
+        names = {role: first.whole.header[place] for role, place in first.roles.items()}
+        if "labels" in other.roles and other.target == first.target:
+            names["labels"] = names.pop("label", names.get("labels", ""))
+        columns = Columns(other.whole, {**dict.fromkeys((*ROLE_NAMES, "group")), **names})
+        is_unlabelled = len(set(columns.labels)) == 1 and "test" in parts_in(path)
+        return None if is_unlabelled else columns
 
     def _where(self, rows: Sequence[Row], levels: Sequence[Level], known: set[str]) -> dict[str, Any]:
         """The parameters that find the images, with what folders add to the known roles. None if paths suffice."""
@@ -133,9 +173,20 @@ class TableSearch:
         return {} if is_exact else {"root": self.tree.root}
 
 
-def tables_among(tree: FileTree) -> list[str]:
+def _common_params(tables: Sequence[Columns]) -> dict[str, Any]:
+    """The parameters that read all these tables. Columns whose names differ are known by their numbers."""
+    own = [columns.params() for columns in tables]
+    params = tables[0].params(by_number=any(other.get("columns") != own[0].get("columns") for other in own))
+    if "label_columns" in params:
+        params["label_columns"] = list(dict.fromkeys(name for columns in tables for name in columns.flags))
+    if not all("one_hot" in other for other in own):
+        params.pop("one_hot", None)
+    return params
+
+
+def tables_among(tree: FileTree, name: re.Pattern[str] = TABLE_NAME) -> list[str]:
     """The files that may be tables about the images, the highest first."""
-    paths = [path for path in tree.others if TABLE_NAME.fullmatch(path) and not NOT_LABELS.search(basename(path))]
+    paths = [path for path in tree.others if name.fullmatch(path) and not NOT_LABELS.search(basename(path))]
     return sorted(without_side_files(paths, tree), key=lambda path: path.count("/"))[:MOST_TABLES]
 
 
@@ -151,15 +202,6 @@ def without_side_files(paths: Sequence[str], tree: FileTree) -> list[str]:
 
 def _stem(path: str) -> str:
     return splitext(basename(path))[0]
-
-
-def _patterns(table: str, folders: set[str]) -> Iterator[str]:
-    """The path of a table with `{split}` for a part's name in it, with `{owner}` for a folder's name, or both."""
-    word = r"(?i)(?<![^\W_])(?:{})(?![^\W_])".format
-    with_split = re.sub(word(PART_NAME), "{split}", literal(table))
-    yield with_split
-    for name in sorted(name for name in folders if name.lower() in table.lower() and not part_named(name)):
-        yield from (re.sub(word(re.escape(name)), "{owner}", text) for text in (literal(table), with_split))
 
 
 def _has_classes(level: Level, rows: Sequence[Row]) -> bool:

@@ -17,9 +17,9 @@ from quorate.orchestrator.formatting import counted
 from quorate.schemas.errors import DataError
 from quorate.schemas.experiment import Data
 from quorate.schemas.names import reading as plain_name
+from quorate.workers.data.image_tables import table_files
 from quorate.workers.data.image_texts import FLAGS
 from quorate.workers.data.images import Images
-from quorate.workers.data.layouts import matching_files
 from quorate.workers.data.table_columns import TARGETS, ImageTable, plain
 from quorate.workers.datasets.csv import Csv
 
@@ -68,7 +68,7 @@ def tables_of(data: Data) -> list[ReadTable]:
     if data.name != "csv":
         return []
     params, found = Csv.Params.model_validate(data.params), []
-    for file in matching_files(params.file):
+    for file in table_files(params.file, params.skip_tables):
         table = params.open(file)
         rows = [cells for _, cells in table.text.rows(table.text.top)]
         header = rows.pop(0) if table.has_header else [str(i + 1) for i in range(table.width)]

@@ -93,7 +93,8 @@ def test_numbered_folders_may_be_owners_or_patients() -> None:
     photos("data/{p}/{c}/{i}.png")
     result = found("data")
     assert len(result.owners.clients) == 6 and "; from folder1\n" in result.said
-    assert found("data", "--role", "group=folder1").params["layout"] == ["{group}/{class}/*"]
+    images = found("data", "--role", "group=folder1").images
+    assert (images.groups, images.clients) == (tuple(path.parts[-3] for path in images.paths), ())
 
 
 def test_owners_that_share_no_class_are_warned_of() -> None:
@@ -284,7 +285,7 @@ def test_chosen_lists_that_leave_out_many_images_are_warned_of() -> None:
     for name, numbers in {"trainA": range(5), "testA": [5]}.items():
         table(f"data/{name}.txt", "", "{c}/{c}{i}.png", i=numbers)
     said = found("data", "--role", "split={split}A.txt").said
-    assert "warning: the split in {split}A.txt may not be meant: it lists only 12 of 24 images" in said
+    assert "warning: the chosen split covers only 12 of 24 images" in said
 
 
 def test_a_plot_with_the_name_of_a_table_does_not_hide_it() -> None:
@@ -301,7 +302,9 @@ def test_tables_that_add_a_split_to_class_folders_are_offered() -> None:
     for name, numbers in {"labels": range(5), "train": range(4), "test": [4]}.items():
         rows = [f"{i},{pet}/{pet}{i}.png,{pet},{i % 3}" for pet in PETS for i in numbers]
         Path(f"data/{name}.csv").write_text("\n".join(["row,image,kind,scent", *rows]))
-    assert "give a split; to keep it, add --role 'class={split}.csv:kind'" in " ".join(found("data").said.split())
+    assert "give a split of 10 images; to keep it, add --role 'split={split}.csv'" in " ".join(
+        found("data").said.split()
+    )
     chosen = found("data", "--force", "--role", "class={split}.csv:kind")
     assert {path.name for path in chosen.files("test")} == {"cat4.png", "dog4.png"}
 

@@ -75,8 +75,9 @@ def test_the_output_says_where_each_role_came_from(everything: set[tuple[str, ..
 
 def test_a_role_that_is_not_named_stays_and_an_empty_one_is_gone() -> None:
     photos("data/{s}/{o}/{c}/patient{c}{p}/{i}.png", i=range(2))
-    assert _with("--role class=folder3").params["layout"] == ["{split}/{owner}/{class}/{group}/*"]
-    assert _with("--role class=folder2").params["layout"] == ["{split}/{class}/*/{group}/*"]
+    pets, cities = _with("--role class=folder3"), _with("--role class=folder2")
+    assert (pets.images.classes, pets.params["layout"]) == (PETS, ["{split}/{owner}/*/{group}/*"])
+    assert (cities.images.classes, cities.params["layout"]) == (CITIES, ["{split}/*/*/{group}/*"])
     result = _with("--role owner= --role split= --role group=")
     assert not (result.images.clients or result.images.parts or result.images.groups)
     assert "simulated" in result.said and "no split is given" in result.said and "no groups" in result.said
@@ -123,8 +124,8 @@ def test_a_column_means_the_table_of_the_classes_and_can_name_another() -> None:
     result = _with("--role class=b.csv:grade --role owner=ward")
     assert (result.images.classes, result.images.clients[0]) == (("b0", "b1", "b2"), "south1")
     assert "in b.csv (write b.csv:grade)" in result.said
-    with pytest.raises(DataError, match="the roles need two tables"):
-        _with("--role class=b.csv:grade --role owner=a.csv:ward")
+    images = _with("--role class=b.csv:grade --role owner=a.csv:ward").images
+    assert (images.classes, images.clients) == (("b0", "b1"), tuple(f"north{path.name[0]}" for path in images.paths))
 
 
 def test_giving_up_a_split_reads_no_further_table_or_folder() -> None:
@@ -143,7 +144,7 @@ def test_a_row_whose_path_lacks_a_chosen_field_is_left_out(role: str) -> None:
     rows = ("{o}/{o}_{s}_{a}.png,cat", "{o}/{o}_{s}_{b}.png,dog", "stray.png,cat")
     table("data/labels.csv", "file,label", *rows, a=[1, 2, 3], b=[4, 5, 6])
     result = _with(f"--role {role}")
-    assert len(result.images) == 24 and "left out (outside the layout): stray.png" in result.said
+    assert len(result.images) == 24 and f"left out (no {role[:5]}): stray.png" in result.said
 
 
 def test_classes_from_the_paths_keep_the_owners_and_the_split_of_a_table() -> None:
@@ -159,12 +160,11 @@ def test_a_layout_of_the_user_is_never_widened() -> None:
     assert (len(result.images), tuple(result.owners.clients)) == (20, CITIES)
 
 
-def test_groups_that_would_be_lost_or_tie_nothing_are_named() -> None:
+def test_groups_that_tie_nothing_are_named_and_two_columns_can_give_groups() -> None:
     photos("data/a_{p}{i}_{p}{i}000.png")
     assert "nearly no image has a neighbour" in _with("--role class=name:2 --role group=neighbours:5").said
     table("data/list.txt", "", "a_{p}{i}_{p}{i}000.png x{i} {p} y{p}")
-    with pytest.raises(DataError, match="only one of its columns can give groups"):
-        _with("--role class=column2 --role group=column3 --role group=column4")
+    assert len(set(_with("--role class=column2 --role group=column3 --role group=column4").images.groups)) == 6
 
 
 def test_a_site_has_clients_only_if_the_user_names_them() -> None:
@@ -172,7 +172,7 @@ def test_a_site_has_clients_only_if_the_user_names_them() -> None:
     run_init("data", "--site", "--role", "class=name:1")
     assert "{domain}" in Path("site.yaml").read_text()
     run_init("data", "--site", "--force", "--role", "class=name:1", "--role", "owner=folder1")
-    assert "{owner}" in Path("site.yaml").read_text()
+    assert '"owner": "folder1"' in Path("site.yaml").read_text()
 
 
 @pytest.mark.parametrize(
@@ -181,11 +181,9 @@ def test_a_site_has_clients_only_if_the_user_names_them() -> None:
         ("--role folder1", ConfigError, "needs a role and a field"),
         ("--role patient=folder1", ConfigError, "there is no role 'patient'"),
         ("--role class=", ConfigError, "needs a field"),
-        ("--role class=folder1 --role class=folder2", ConfigError, "only a group can have several"),
         ("--role class=foldr1", ConfigError, "there is no field 'foldr1' .did you mean 'folder1'"),
         ("--role class=folder9", DataError, "no image has the field folder9"),
         ("--role class=name:0", ConfigError, "names no parts"),
-        ("--role owner=folder1+name:1", ConfigError, "cannot be joined"),
         ("--role split=folder1", DataError, "no value such as train and test, but berlin, paris"),
         ("--role group=neighbours:soon", ConfigError, "no count and no duration"),
         ("--role group=neighbours:5min", DataError, "none of the 20 images has a time"),
@@ -214,7 +212,7 @@ def test_python_takes_roles_and_its_hints_name_them() -> None:
     with pytest.raises(DataError, match=r"roles=\{'class': 'name:1'\} \(NP, P\)"):
         quorate.init("data")
     params = quorate.init("data", roles={"class": "name:1", "owner": None}, html="page.html")["data"]["params"]
-    assert params["layout"] == ["**/{class:1}"] and "NP" in Path("page.html").read_text()
+    assert params["roles"] == {"class": "name:1"} and "NP" in Path("page.html").read_text()
 
 
 def test_the_page_lies_beside_the_file_and_shows_what_was_left_out() -> None:

@@ -21,6 +21,7 @@ from quorate.schemas.names import matching_name, normalise_name
 from quorate.schemas.validation_errors import shorten, suggestion
 from quorate.workers.data._dicom_files import without_extras
 from quorate.workers.data._group_rules import Rules, with_groups
+from quorate.workers.data.field_roles import FieldRoles
 from quorate.workers.data.file_tree import excluded_notes, folder_entries, is_folder
 from quorate.workers.data.images import (
     NO_DOMAIN,
@@ -67,6 +68,7 @@ def read_folders(
     exclude: Sequence[str] = (),
     split_lists: str | None = None,
     groups: Rules = (),
+    roles: FieldRoles | None = None,
 ) -> Images:
     """The images in the class folders under a root, sorted by domain, class and file name (ImageFolder's order).
 
@@ -81,6 +83,7 @@ def read_folders(
     listing = list_layout(root, layout, exclude) if layout else list_class_folders(root, places, expected, exclude)
     if split_lists:
         listing = with_split_lists(listing, root, split_lists)
+    listing = roles.applied_to(listing, root) if roles else listing
     listed = _renamed(listing.images, classes)
     _refuse_split_as_classes(listed)
     if expected is not None:

@@ -75,7 +75,7 @@ class ImageIndex:
             return found
         if len(found) == 1 and found[0].split("/")[-2:-1] == folders[-1:]:
             return found  # the usual case of what follows
-        shared = [_shared_folders(folders, path) for path in found]
+        shared = [shared_folders(folders, path) for path in found]
         if not max(shared) and reading(folders[-1]) in self._folders:
             return []  # its folder is here without it, so a file of this name elsewhere is another image
         return [path for path, count in zip(found, shared, strict=True) if count == max(shared)]
@@ -118,7 +118,7 @@ def _meaning(field: str, text: str) -> str | None:
     return part_named(text) if field == "split" else reading(text)
 
 
-def _shared_folders(folders: list[str], path: str) -> int:
+def shared_folders(folders: list[str], path: str) -> int:
     """How many of the last folders a path has too."""
     pairs = list(zip(reversed(folders), reversed(path.split("/")[:-1]), strict=False))
     return next((i for i, (one, other) in enumerate(pairs) if reading(one) != reading(other)), len(pairs))

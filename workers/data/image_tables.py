@@ -4,8 +4,7 @@ Each error is a DataError that names the row as a spreadsheet numbers it. `infra
 """
 
 import os
-import re
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from itertools import islice
 from pathlib import Path
@@ -21,6 +20,7 @@ from quorate.schemas.objective import Objective
 from quorate.schemas.validation_errors import shorten, suggestion
 from quorate.workers.data._dicom_files import without_extras
 from quorate.workers.data._group_rules import Rules, with_groups
+from quorate.workers.data.field_roles import FieldRoles
 from quorate.workers.data.file_tree import left_out, list_files
 from quorate.workers.data.image_index import ImageIndex
 from quorate.workers.data.image_texts import build_with_texts, parse_caption, parse_flag, parse_list, split_labels
@@ -35,31 +35,29 @@ from quorate.workers.data.images import (
     listing_order,
     without_garbage_collection,
 )
-from quorate.workers.data.layouts import match_layout, matching_files, split_names, with_split
+from quorate.workers.data.layouts import Listing, match_layout, matching_files, split_names, with_split
 from quorate.workers.data.part_names import part_named
 from quorate.workers.data.path_patterns import Fields, with_fields
 from quorate.workers.data.patients import with_patients
 from quorate.workers.data.table_columns import (
     COLUMNS,
+    MISSING,
+    NO_LABEL,
     REQUIRED,
     TARGETS,
     Column,
     ImageTable,
     is_group_name,
     open_image_table,
+    whole_numbers,
 )
 from quorate.workers.data.table_paths import TableFiles, TablePaths
 from quorate.workers.data.unused_rows import UnusedRows
 
 __all__ = ["COLUMNS", "REQUIRED", "TARGETS", "Column", "ImageTable", "TablePaths", "open_image_table", "read_table"]
 
-MISSING = {"nan", "NaN", "<NA>", "#N/A", "#REF!", "#VALUE!", "#NAME?", "#DIV/0!", "#NUM!", "#NULL!"}
-"""What programs write for a missing value."""
 MAYBE_MISSING = {"NA", "na", "N/A", "n/a", "NULL", "Null", "null", "None", "NAN", "\\N", "?", "-", "."}
 """What R, databases and people write for one. These may also be real names."""
-
-_NO_LABEL = {"", "nan", "NaN", "<NA>", "#N/A", "unlabeled", "unlabelled", "Unlabeled", "Unlabelled"}
-"""The cells of images that have no label yet. Others of MISSING show that a formula is broken."""
 
 CHECKED_FIRST = 1000
 """Rows whose files are checked before the other rows are parsed."""
@@ -89,32 +87,51 @@ def read_table(
     index: ImageIndex | None = None,
     groups: Rules = (),
     has_labels: bool = True,
+    roles: FieldRoles | None = None,
+    skip_tables: Sequence[str] = (),
 ) -> Images:
     """The images of a table, or of all that match a path with fields, sorted by domain, class and path.
 
     The data set `csv` explains the parameters. index: the images to find by name; without it, relative paths start at
     the table's folder. Raises DataError, also for a file with one label that is listed twice in different ways.
     """
-    files = matching_files(file)
-    tables = [
-        open_image_table(path, columns or {}, encoding, label_columns, header=header, has_labels=has_labels)
-        for path in files
-    ]
-    _refuse_unlike(tables)
+    files = table_files(file, skip_tables)
+    options = {"header": header, "has_labels": has_labels, "may_lack_flags": len(files) > 1}
+    tables = [open_image_table(path, columns or {}, encoding, label_columns, **options) for path in files]
+    _refuse_unlike(tables, label_columns)
     finders = [TableFiles(path, fields, index) for path, fields in files.items()]
-    unused = UnusedRows()
-    rows = _rows(list(zip(tables, finders, strict=True)), separator, unused, one_hot=one_hot)
-    listed = _listed(rows, file, classes or {}, on_unreadable)
-    if not tables[-1].text.ended:
-        _refuse_truncated(listed, tables[-1])
+    unused, needs_label = UnusedRows(), not (roles and "class" in roles.roles)
+    rows = _rows(list(zip(tables, finders, strict=True)), separator, unused, one_hot=one_hot, needs_label=needs_label)
+    listed = _listed(rows, file, classes if classes and needs_label else {}, on_unreadable)
+    _refuse_truncated(listed, tables[-1])
     listed = _within_layout(listed, index) if index and index.outside else listed
     named = set(map(str, (*unused.unlabelled, *(image.path for image in listed)))) if index else set()
-    listed, extras = without_extras(unused.without_disputed(listed))
-    images = _built(listed, "single_label" if one_hot else tables[0].objective, file, on_unreadable)
-    images = replace(images, notes=(*unused.notes(), *extras))
+    listing = _with_roles(Listing(unused.settled(listed), notes=tuple(unused.notes())), roles, index, classes or {})
+    images = _built(listing, "single_label" if one_hot else tables[0].objective, file, on_unreadable)
     images = with_groups(images, groups, index.root if index else next(iter(files)).parent)
     images = _with_notes(with_patients(images), tables, index, named)
+    if listing.parts:
+        return with_split(images, listing.parts)
     return images if "split" in tables[0].places else _with_split_of_paths(images, files, index)
+
+
+def table_files(pattern: Path, skipped: Sequence[str]) -> dict[Path, Fields]:
+    """The tables that a pattern matches, but for those whose paths end in one of these ways. Raises DataError."""
+    endings = tuple(f"/{name}" for name in skipped)
+    if found := {file: own for file, own in matching_files(pattern).items() if not file.as_posix().endswith(endings)}:
+        return found
+    raise DataError(f"skip_tables leaves no table of {pattern}")
+
+
+def _with_roles(
+    listing: Listing, roles: FieldRoles | None, index: ImageIndex | None, classes: Mapping[str, str]
+) -> Listing:
+    if not (roles and index):
+        return listing
+    listing = roles.applied_to(listing, index.root)
+    return (
+        replace(listing, images=_renamed([*listing.images], classes, index.root)) if "class" in roles.roles else listing
+    )
 
 
 def _within_layout(listed: list[ListedImage], index: ImageIndex) -> list[ListedImage]:
@@ -142,14 +159,21 @@ def index_images(root: Path, layout: Sequence[str] = (), exclude: Sequence[str] 
     return ImageIndex(root, matched, outside=[path for path in tree.images if path not in matched])
 
 
-def _built(listed: Sequence[ListedImage], objective: Objective, file: Path, on_unreadable: OnUnreadable) -> Images:
-    if objective != "single_label":
-        return build_with_texts(listed, objective, file, on_unreadable)
-    readable, skipped = check_files(listed, file, on_unreadable)
-    return build_images(sorted(readable, key=listing_order), sorted(skipped))
+def _built(listing: Listing, objective: Objective, file: Path, on_unreadable: OnUnreadable) -> Images:
+    listed, extras = without_extras(listing.images)
+    if objective == "single_label":
+        readable, skipped = check_files(listed, file, on_unreadable)
+        images = build_images(sorted(readable, key=listing_order), sorted(skipped))
+    else:
+        images = build_with_texts(listed, objective, file, on_unreadable)
+    return replace(images, notes=(*listing.notes, *extras))
 
 
-def _refuse_unlike(tables: Sequence[ImageTable]) -> None:
+def _refuse_unlike(tables: Sequence[ImageTable], flags: Sequence[str]) -> None:
+    if missing := [name for name in flags if not any(name in table.flags for table in tables)]:
+        raise DataError(
+            f"{tables[0].text.file}: no column {missing[0]!r}", hint=suggestion(missing[0], tables[0].ignored)
+        )
     for table in tables[1:]:
         if differing := sorted(table.places.keys() ^ tables[0].places.keys()):
             message = f"only one of {tables[0].text.file} and {table.text.file} has a column {differing[0]!r}"
@@ -180,6 +204,10 @@ def _refuse_without_files(listed: Sequence[ListedImage]) -> None:
 def _with_notes(images: Images, tables: Sequence[ImageTable], index: ImageIndex | None, named: set[str]) -> Images:
     """The images with sentences on the columns and files that are not used. named: the files of all rows."""
     notes = [f"ignored columns of {table.text.file}: {', '.join(table.ignored)}" for table in tables if table.ignored]
+    flags = dict.fromkeys(name for table in tables for name in table.flags)
+    for table in tables:
+        if lacking := [name for name in flags if name not in table.flags]:
+            notes.append(f"{table.text.file} has no column {', '.join(lacking)}, so none of its images has that label")
     if index:
         notes += left_out([path for path, file in index.files.items() if str(file) not in named], "not in the table")
         notes += left_out([path for path in index.outside if str(index.root / path) not in named], "outside the layout")
@@ -203,7 +231,12 @@ def _repeats(column: str, table: ImageTable) -> bool:
 
 
 def _rows(
-    tables: Sequence[tuple[ImageTable, TableFiles]], separator: str | None, unused: UnusedRows, *, one_hot: bool
+    tables: Sequence[tuple[ImageTable, TableFiles]],
+    separator: str | None,
+    unused: UnusedRows,
+    *,
+    one_hot: bool,
+    needs_label: bool,
 ) -> Iterator[ListedImage]:
     """The rows below the headers. Adds those that give no image to `unused`. Raises DataError for all wrong rows.
 
@@ -217,14 +250,14 @@ def _rows(
             try:
                 image = _image(cells, table, known, files, at)
                 _refuse_swallowed_rows(cells, table, files.paths, at)
-                if table.objective == "single_label" and not image.label:
+                if needs_label and table.objective == "single_label" and not image.label:
                     unused.unlabelled.append(image.path)
                     continue
                 texts = None if table.objective == "single_label" else _texts(cells, table, separator, at)
                 if texts is not None and one_hot:
                     image, texts = image._replace(label=_only_label(texts, at)), None
                 if texts is None and (earlier := seen.get(str(image.path))):
-                    unused.add_second_row(earlier, image)
+                    unused.add_second_row(earlier, image, parts_may_differ="split" not in table.places)
                     continue
             except DataError:
                 with problems.collecting():
@@ -265,7 +298,7 @@ def _image(
         hint = f"a cell that contains {table.text.separator!r} needs quotation marks"
         raise DataError(f"{at}{len(cells)} cells for {table.width} columns", hint=hint)
     values: dict[str, Any] = {}
-    is_labelled = "label" not in table.places or cells[table.places["label"]] not in _NO_LABEL
+    is_labelled = "label" not in table.places or cells[table.places["label"]] not in NO_LABEL
     for column, i in table.places.items():
         text = cells[i]
         if column == "path":
@@ -296,7 +329,7 @@ def _refuse_truncated(listed: Sequence[ListedImage], table: ImageTable) -> None:
     """Refuse a last row that seems to end within a name: it is the beginning of another, and occurs only here."""
     last = next((column for column, i in table.places.items() if i == table.width - 1), None)
     last = "label" if last == "labels" else last
-    if last not in ("label", "domain", "client"):
+    if table.text.ended or last not in ("label", "domain", "client"):
         return
     *others, name = (getattr(image, last) for image in listed)
     if name and name not in others and (longer := next((other for other in others if other.startswith(name)), None)):
@@ -349,8 +382,3 @@ def _renamed(listed: list[ListedImage], classes: Mapping[str, str], file: Path) 
         )
         for image in listed
     ]
-
-
-def whole_numbers(names: Collection[str]) -> dict[str, str]:
-    """`1` for `1.0` if both occur: programs write a column of numbers with decimals as soon as one value is missing."""
-    return {name: name[:-2] for name in names if re.fullmatch(r"-?[0-9]+\.0", name) and name[:-2] in names}

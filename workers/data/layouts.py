@@ -6,6 +6,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
+from quorate.infra.formats import json_tables
 from quorate.infra.formats.tables import WITH_SPACES, open_table
 from quorate.schemas.errors import DataError
 from quorate.workers.data.file_tree import FileTree, left_out, list_files
@@ -34,7 +35,7 @@ class Listing:
 def list_layout(root: Path, layout: Sequence[str], exclude: Sequence[str]) -> Listing:
     """The images under a root that match a pattern of the layout. Raises DataError."""
     tree = list_files(root, exclude)
-    matched = _with_one_spelling(match_layout(tree, layout), "owner")
+    matched = with_one_spelling(match_layout(tree, layout), "owner")
     outside = [path for path in tree.images if path not in matched]
     return Listing(
         images=[with_fields(ListedImage(NO_DOMAIN, "", root / path), fields) for path, fields in matched.items()],
@@ -58,7 +59,7 @@ def match_layout(tree: FileTree, layout: Sequence[str]) -> dict[str, Fields]:
     return matched
 
 
-def _with_one_spelling(matched: dict[str, Fields], name: str) -> dict[str, Fields]:
+def with_one_spelling(matched: dict[str, Fields], name: str) -> dict[str, Fields]:
     """The matches with the commonest spelling of a field: the folders `cat/Lab` and `dog/lab` have one owner."""
     counts = Counter(fields[name] for fields in matched.values() if name in fields)
     commonest = {text.lower(): text for text, _ in reversed(counts.most_common())}
@@ -100,10 +101,11 @@ def with_split(images: Images, names: Mapping[str, Part]) -> Images:
     return replace(images, parts=()) if set(names.values()) == {"train"} else complete_split(images, names)
 
 
-def matching_files(pattern: Path) -> dict[Path, Fields]:
+def matching_files(pattern: Path, *, reads_json: bool = False) -> dict[Path, Fields]:
     """The files that a pattern stands for, such as `{split}.csv`; else that one file. Raises DataError."""
     if os.path.lexists(pattern) or not has_fields(str(pattern)):
-        refuse_other_source(pattern)
+        if not (reads_json and pattern.suffix.lower() in json_tables.SUFFIXES):
+            refuse_other_source(pattern)
         return {pattern: {}}
     start = next(i for i, name in enumerate(pattern.parts) if has_fields(name) or "*" in name)
     try:

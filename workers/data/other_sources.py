@@ -8,6 +8,7 @@ from pathlib import Path
 from quorate.schemas.errors import DataError
 
 TABLE_HINT = "export the labels as a table with the columns path and label"
+JSON_HINT = f"{TABLE_HINT}; for plain records, `quorate init FOLDER` lists their fields"
 
 FORMATS = (
     (r"zip|tar|tgz|tar\.(gz|bz2|xz|zst)|7z|rar", "is an archive", "unpack it"),
@@ -17,7 +18,7 @@ FORMATS = (
     (r"svs|ndpi|mrxs|czi", "is a whole slide", "cut it into tiles, and save them as PNG or JPEG files"),
     (r"mp4|avi|mov|mkv", "is a video", "save its frames as images, in a folder for each video"),
     (r"xml", "may hold annotations (CVAT, Pascal VOC), which are not read", TABLE_HINT),
-    (r"jsonl?", "may hold annotations (COCO, Label Studio), which are not read", TABLE_HINT),
+    (r"jsonl?", "may hold annotations (COCO, Label Studio), which are not read", JSON_HINT),
 )
 """The extensions of a format as a regular expression, what such a file is, and what to do."""
 

@@ -6,7 +6,7 @@
 """
 
 import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from functools import lru_cache
 from itertools import accumulate
 from typing import Annotated
@@ -152,10 +152,20 @@ def _meanings(fields: tuple[tuple[str, str], ...]) -> tuple[str, str, str | None
 
 
 def _class_name(fields: Fields) -> str:
-    """The class, which may span two names: `apple scab` for `apple/scab`, but also for `apple/apple scab`."""
-    name, below = fields.get("class", ""), fields.get("subclass", "")
-    repeats = re.match(rf"{re.escape(name)}(?![^\W_])", below, re.IGNORECASE)
-    return below if repeats else f"{name} {below}".strip()
+    return (
+        joined_names([fields.get("class", ""), fields["subclass"]])
+        if "subclass" in fields
+        else fields.get("class", "").strip()
+    )
+
+
+def joined_names(names: Sequence[str]) -> str:
+    """One name for several: `apple scab` for `apple/scab`, but also for `apple/apple scab`."""
+    name, *others = names
+    for below in others:
+        repeats = re.match(rf"{re.escape(name)}(?![^\W_])", below, re.IGNORECASE)
+        name = below if repeats else f"{name} {below}".strip()
+    return name
 
 
 def _valid_name(text: str) -> str:

@@ -2,14 +2,14 @@
 
 import re
 import unicodedata
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from difflib import get_close_matches
 from itertools import islice
 from pathlib import Path
 from typing import Literal, get_args
 
-from quorate.infra.formats.tables import SEPARATORS, WITH_SPACES, Table, open_table
+from quorate.infra.formats.tables import WITH_SPACES, Table, open_table
 from quorate.schemas.errors import DataError
 from quorate.schemas.objective import Objective
 from quorate.schemas.validation_errors import shorten, suggestion
@@ -27,6 +27,12 @@ GROUP_NAME = re.compile(
     r"|lot|wafer|module)(id|no|nr|num|number|uid|instanceuid|name|code)?|mrn|pid|group(id)?)"
 )
 """Names of columns that say which patient, part or video an image shows, without separators."""
+
+MISSING = {"nan", "NaN", "<NA>", "#N/A", "#REF!", "#VALUE!", "#NAME?", "#DIV/0!", "#NUM!", "#NULL!"}
+"""What programs write for a missing value."""
+
+NO_LABEL = {"", "nan", "NaN", "<NA>", "#N/A", "unlabeled", "unlabelled", "Unlabeled", "Unlabelled"}
+"""The cells of images that have no label yet. Others of MISSING show that a formula is broken."""
 
 SAMPLE = 100
 """Rows that are looked at for a hint."""
@@ -56,6 +62,7 @@ def open_image_table(
     *,
     header: bool = True,
     has_labels: bool = True,
+    may_lack_flags: bool = False,
 ) -> ImageTable:
     """The table in a file, with its columns found. Without a header they are path and label. Raises DataError."""
     defaults: dict[Column, str | None] = {"group": None}  # a column of this name often means something else
@@ -71,12 +78,15 @@ def open_image_table(
         found = column_indices(cells if header else [""] * len(cells)).keys()
         return len(wanted & found) + bool(one_of & found)
 
-    table = open_table(file, fit, encoding, len(REQUIRED), SEPARATORS if header else WITH_SPACES)
+    table = open_table(file, fit, encoding, len(REQUIRED), WITH_SPACES)
     cells = next((cells for _, cells in table.rows(table.top)), [])
     if not header:
         table, cells = replace(table, top=1), [str(i + 1) for i in range(len(cells))]
     target: Column = max(targets, key=lambda column: targets[column] in column_indices(cells), default="label")
     names |= {} if label_columns or not has_labels else {target: targets.get(target, target)}
+    if may_lack_flags and not all(map(str.isdecimal, set(label_columns) - set(cells))):
+        # tools write only the classes that occur in a part of the split
+        label_columns = [name for name in label_columns if plain(name) in map(plain, cells)] or label_columns
     places, flags = _places(table, cells, {c: names[c] for c in COLUMNS if c in names}, label_columns)
     ignored = _others(cells, [*places.values(), *flags.values()])
     return ImageTable(table, places, ignored, len(cells), flags, "multi_label" if flags else TARGETS[target], header)
@@ -100,6 +110,11 @@ def flag_columns(header: Sequence[str], rows: Sequence[Sequence[str]]) -> list[s
 def column_indices(header: Sequence[str]) -> dict[str, int]:
     """The index of each column by its name, and by its number from 1 unless that is the name of another."""
     return {str(i + 1): i for i in range(len(header))} | {plain(cell): i for i, cell in enumerate(header)}
+
+
+def whole_numbers(names: Collection[str]) -> dict[str, str]:
+    """`1` for `1.0` if both occur: programs write a column of numbers with decimals as soon as one value is missing."""
+    return {name: name[:-2] for name in names if re.fullmatch(r"-?[0-9]+\.0", name) and name[:-2] in names}
 
 
 def _others(header: Sequence[str], used: Iterable[int]) -> tuple[str, ...]:

@@ -8,8 +8,10 @@ from pydantic import AfterValidator, Field, model_validator
 from quorate.infra.formats.text_encoding import text_encoding
 from quorate.schemas.base import Frozen, Label, Plugin
 from quorate.workers.data._group_rules import Rules
+from quorate.workers.data.field_roles import FieldRoles, RoleFields
 from quorate.workers.data.image_tables import TARGETS, Column, ImageTable, index_images, open_image_table, read_table
 from quorate.workers.data.images import Images, OnUnreadable
+from quorate.workers.data.joined_tables import Join
 from quorate.workers.data.layouts import check_layout, with_split
 from quorate.workers.data.path_patterns import PathPattern, Pattern
 
@@ -35,7 +37,8 @@ class Csv(Plugin):
         a comma or a line break. label_columns: columns with 0 or 1 for one class each, in the place of `labels`.
         one_hot: each image has exactly one of these classes. complete_split: add the parts that the column `split`
         lacks, as for folders. groups: as in `folder`; without `root`, the paths of its tables start at the
-        folder of `file`.
+        folder of `file`. roles: as in `folder`; it needs `root`. tables: as in `folder`.
+        skip_tables: tables that `file` matches but that are not read, such as a `test.csv` without labels.
         """
 
         file: Path
@@ -52,15 +55,21 @@ class Csv(Plugin):
         one_hot: bool = False
         complete_split: bool = False
         groups: Rules = Field(default=(), exclude_if=lambda rules: not rules)
+        roles: RoleFields = Field(default={}, exclude_if=lambda roles: not roles)
+        tables: dict[str, Join] = Field(default={}, exclude_if=lambda tables: not tables)
+        skip_tables: tuple[str, ...] = Field(default=(), exclude_if=lambda names: not names)
 
         @property
         def has_classes_in_paths(self) -> bool:
-            """Whether the layout gives the classes, and the table only the other roles."""
-            return any({"class", "subclass"} & set(PathPattern(text).fields) for text in self.layout)
+            """Whether the layout or `roles` gives the classes, and the table only the other roles."""
+            return "class" in self.roles or any(
+                {"class", "subclass"} & set(PathPattern(text).fields) for text in self.layout
+            )
 
         def open(self, file: Path) -> ImageTable:
             """One of the tables, with its columns found. Raises DataError."""
             options = {"header": self.header, "has_labels": not self.has_classes_in_paths}
+            options["may_lack_flags"] = file != self.file
             return open_image_table(file, self.columns, self.encoding, self.label_columns, **options)
 
         @model_validator(mode="after")
@@ -75,11 +84,14 @@ class Csv(Plugin):
         def _check_patterns(self) -> Self:
             if (self.layout or self.exclude) and self.root is None:
                 raise ValueError("layout and exclude need `root`, the folder with the images")
+            if self.roles and self.root is None:
+                raise ValueError("roles needs `root`, the folder with the images")
             has_labels = self.columns.get("label", "label") or any(map(self.columns.get, TARGETS)) or self.label_columns
             if self.has_classes_in_paths and has_labels:
                 hint = "write * in the place of {class}, or set `columns: {label: null}`"
                 raise ValueError(f"the table gives the classes: {hint}")
             check_layout(self.layout)
+            FieldRoles(self.roles, self.tables)
             return self
 
     params: Params
@@ -99,6 +111,8 @@ class Csv(Plugin):
             header=p.header,
             index=index_images(p.root, p.layout, p.exclude) if p.root else None,
             groups=p.groups,
+            skip_tables=p.skip_tables,
+            roles=FieldRoles(p.roles, p.tables, p.exclude),
             has_labels=not p.has_classes_in_paths,
         )
         return with_split(images, {part: part for part in images.parts}) if p.complete_split else images

@@ -7,8 +7,10 @@ from pydantic import Field, model_validator
 
 from quorate.schemas.base import Frozen, Label, Plugin
 from quorate.workers.data._group_rules import Rules
+from quorate.workers.data.field_roles import FieldRoles, RoleFields
 from quorate.workers.data.image_folders import Expected, read_folders
 from quorate.workers.data.images import Images, OnUnreadable
+from quorate.workers.data.joined_tables import Join
 from quorate.workers.data.layouts import check_layout
 from quorate.workers.data.path_patterns import PathPattern, Pattern
 
@@ -32,6 +34,10 @@ class Folder(Plugin):
         groups: what ties images together, so that they stay in one part of the split: patterns for their names, such
         as `"{group}_frame*"`; columns of tables under `root`: `{table: slides.csv, image: file, column: slide}`; or
         neighbours in number or time: `{neighbours: 20}`, `{neighbours: 5min}`.
+        roles: the fields that give the class, owner, domain, group or split, whatever the layout says, e.g.
+        `{class: "patients.csv:grade", group: folder1}`.
+        tables: how the tables of these fields are joined to the images, by their paths from `root`, e.g.
+        `{patients.csv: {key: id, matches: folder1}}`.
         """
 
         root: Path
@@ -43,12 +49,15 @@ class Folder(Plugin):
         expect: Expected | None = None
         on_unreadable: OnUnreadable = "fail"
         groups: Rules = Field(default=(), exclude_if=lambda rules: not rules)
+        roles: RoleFields = Field(default={}, exclude_if=lambda roles: not roles)
+        tables: dict[str, Join] = Field(default={}, exclude_if=lambda tables: not tables)
 
         @model_validator(mode="after")
         def _check_patterns(self) -> Self:
-            if any("class" not in PathPattern(text).fields for text in self.layout):
+            if "class" not in self.roles and any("class" not in PathPattern(text).fields for text in self.layout):
                 raise ValueError('a layout needs {class}, as in "{class}/{owner}/*"')
             check_layout(self.layout)
+            FieldRoles(self.roles, self.tables)
             if self.layout and self.domains is not None:
                 raise ValueError("give either `layout` or `domains`")
             if self.split_lists and PathPattern(self.split_lists).fields != ["split"]:
@@ -66,8 +75,9 @@ class Folder(Plugin):
             p.classes,
             p.expect,
             p.on_unreadable,
-            layout=p.layout,
+            layout=p.layout or (("**",) if "class" in p.roles else ()),
             exclude=p.exclude,
             split_lists=p.split_lists,
             groups=p.groups,
+            roles=FieldRoles(p.roles, p.tables, p.exclude),
         )

@@ -44,7 +44,7 @@ def replaced(file: Path, params: Mapping[str, object]) -> str | None:
     values = read_mapping(file)
     wanted = values | {"data": {**values.get("data", {}), "name": "csv", "params": dict(params)}}
     old_params = values.get("data", {}).get("params") or {}
-    has_own_layout = "layout" in old_params and names_table(file, file.parent / str(params["file"]))
+    has_own_layout = old_params.keys() & {"layout", "roles"} and names_table(file, file.parent / str(params["file"]))
     if wanted == values or has_own_layout:  # its layout may name the owners
         return None
     if not (file.stat().st_mode & 0o222 and os.access(file, os.W_OK) and os.access(file.resolve().parent, os.W_OK)):

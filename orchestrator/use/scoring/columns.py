@@ -14,14 +14,16 @@ from quorate.orchestrator.discovery.labelled import Labelled
 from quorate.orchestrator.discovery.true_labels import tables_of
 from quorate.orchestrator.formatting import listed
 from quorate.schemas.errors import ConfigError, DataError
+from quorate.schemas.experiment import Data
 from quorate.schemas.names import normalise_name, reading
 from quorate.schemas.validation_errors import shorten
-from quorate.workers.data.image_tables import MISSING, index_images, whole_numbers
-from quorate.workers.data.layouts import matching_files
+from quorate.workers.data.field_values import FieldValues
+from quorate.workers.data.image_tables import index_images, table_files
 from quorate.workers.data.owners import owners_of
-from quorate.workers.data.table_columns import is_group_name, plain
+from quorate.workers.data.table_columns import MISSING, is_group_name, plain, whole_numbers
 from quorate.workers.data.table_paths import TableFiles
 from quorate.workers.datasets.csv import Csv
+from quorate.workers.datasets.folder import Folder
 from quorate.workers.pixels._dicom_tags import tag_of
 
 EMPTY = "(empty)"
@@ -76,6 +78,7 @@ def _has_ids(name: str, labelled: Labelled) -> bool:
 def _texts(name: str, labelled: Labelled) -> Sequence[str]:
     paths = labelled.images.paths
     table = _table_columns(Csv.Params.model_validate(labelled.data.params)) if labelled.data.name == "csv" else {}
+    table = _joined_columns(labelled.data) | table
     if (column := table.get(plain(name))) is not None:
         return [column.get(path, "") for path in paths]
     own = _own_columns(labelled)
@@ -110,7 +113,7 @@ def _table_columns(params: Csv.Params) -> dict[str, Column]:
     """All columns of the tables, by their plain names. Of several rows of one image, the first counts."""
     index = index_images(params.root, params.layout, params.exclude) if params.root else None
     columns: dict[str, dict[Path, str]] = {}
-    for file, fields in matching_files(params.file).items():
+    for file, fields in table_files(params.file, params.skip_tables).items():
         table = params.open(file)
         files, rows = TableFiles(file, fields, index), table.text.rows(table.text.top)
         header = list(map(plain, next(rows)[1])) if table.has_header else [str(i + 1) for i in range(table.width)]
@@ -120,6 +123,20 @@ def _table_columns(params: Csv.Params) -> dict[str, Column]:
                 for name, cell in zip(header, cells, strict=False):
                     columns.setdefault(name, {}).setdefault(path, cell)
     return {name: column for name, column in columns.items() if name}
+
+
+def _joined_columns(data: Data) -> dict[str, Column]:
+    """The same for the tables of the parameter `tables`."""
+    if data.name not in ("csv", "folder") or not data.params.get("tables"):
+        return {}
+    params = (Csv if data.name == "csv" else Folder).Params.model_validate(data.params)
+    index = index_images(params.root or Path(), exclude=params.exclude)
+    values = FieldValues(index, params.tables)
+    return {
+        plain(title): dict(zip(index.files.values(), values.of(f"{table}:{title}"), strict=True))
+        for table in params.tables
+        for title in values.table(table).header
+    }
 
 
 def _number(text: str, comma: str) -> float | None:

@@ -1,0 +1,73 @@
+"""Reads JSON and JSON Lines as a table, in the way that `workbooks` reads a sheet.
+
+A record is a row, and its nested keys give columns such as `label.name`. The keys of a mapping give the column `key`,
+and plain values the column `value`. So `{"cat": ["1.jpg", "2.jpg"]}` has two rows.
+"""
+
+import csv
+import io
+import json
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+from quorate.schemas.errors import DataError
+
+SUFFIXES = (".json", ".jsonl")
+
+MOST_COLUMNS = 200
+
+Record = dict[str, str]
+
+
+def as_csv(file: Path, data: bytes) -> bytes:
+    """The rows of a JSON file as CSV in UTF-8, with a header. Raises DataError."""
+    try:
+        records = list(_records(_parsed(data)))
+    except (ValueError, RecursionError) as e:
+        raise DataError(f"cannot read {file} as JSON: {e}") from None
+    header = list(dict.fromkeys(name for record in records for name in record))
+    if len(header) > MOST_COLUMNS:
+        raise DataError(f"{file} would have more than {MOST_COLUMNS} columns", hint="save the labels as a CSV file")
+    writer = csv.DictWriter(text := io.StringIO(), header)
+    writer.writeheader()
+    writer.writerows(records)
+    return text.getvalue().encode(errors="replace")
+
+
+def _parsed(data: bytes) -> Any:
+    try:
+        return json.loads(data)
+    except json.JSONDecodeError as e:
+        if e.msg != "Extra data":
+            raise
+    return [json.loads(line) for line in data.splitlines() if line.strip()]
+
+
+def _records(value: Any, key: str = "key") -> Iterator[Record]:
+    """key: the column for the keys of a mapping."""
+    if not isinstance(value, dict):
+        yield from (dict(_cells(item)) for item in (value if isinstance(value, list) else [value]))
+        return
+    for name, inner in value.items():
+        is_record = isinstance(inner, dict) and len(inner) <= len(value) and not _has_only_collections(inner)
+        for record in [dict(_cells(inner))] if is_record else _records(inner, f"sub{key}"):
+            yield {key: name} | record
+
+
+def _has_only_collections(mapping: dict[str, Any]) -> bool:
+    return all(isinstance(value, dict | list) for value in mapping.values())
+
+
+def _cells(value: Any, name: str = "") -> Iterator[tuple[str, str]]:
+    """The columns of one record. A list within a record stays one cell, unless it has a single item."""
+    if isinstance(value, dict):
+        for key, inner in value.items():
+            yield from _cells(inner, f"{name}.{key}" if name else key)
+    elif isinstance(value, list) and not name:
+        for number, inner in enumerate(value, start=1):
+            yield from _cells(inner, f"value{number}")
+    elif isinstance(value, list) and len(value) == 1:
+        yield from _cells(value[0], name)
+    elif value not in (None, []):
+        yield name or "value", value if isinstance(value, str) else json.dumps(value, ensure_ascii=False)

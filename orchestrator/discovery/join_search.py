@@ -1,0 +1,152 @@
+"""Finds how a table or a list can be joined to the images. The result is only offered, never preselected."""
+
+import re
+from collections import Counter
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from functools import cached_property
+from pathlib import Path
+from typing import Literal, NamedTuple
+
+from quorate.infra.formats import json_tables
+from quorate.infra.formats.tables import ALL_SEPARATORS, SEPARATORS, open_table
+from quorate.orchestrator.discovery.fields import Field
+from quorate.orchestrator.discovery.sheets import Sheet, shape
+from quorate.orchestrator.discovery.side_tables import sample
+from quorate.schemas.errors import DataError
+from quorate.workers.data.image_index import ImageIndex, shared_folders
+from quorate.workers.data.joined_tables import Join, key_of, numbered
+from quorate.workers.data.name_words import stem
+
+MOST_KEYS = 12
+"""The first columns of a table are tried as its key."""
+
+SOME, NEARLY_ALL = 0.3, 0.9
+"""A table must name some of a field's values. Plain numbers may match by chance, so they must be nearly the same."""
+
+ID_NAME = re.compile(r"id\b|patient|subject|case|image|img|file|class|label|code", re.IGNORECASE)
+"""The name of a column whose numbers are meant as keys."""
+
+
+class Target:
+    """A field that keys may match. values: finds those of all images. some: those of a sample."""
+
+    def __init__(self, name: str, some: Sequence[str], values: Callable[[], Sequence[str]]) -> None:
+        self.name, self._values = name, values
+        self.some = list(filter(None, map(key_of, some)))
+
+    @classmethod
+    def of(cls, field: Field) -> "Target":
+        """For a field whose values are known."""
+        return cls(field.written, sample(field.values), lambda: field.values)
+
+    @cached_property
+    def keys(self) -> set[str]:
+        """The keys of all images."""
+        return set(map(key_of, set(self._values()))) - {""}
+
+
+class _Found(NamedTuple):
+    score: tuple[float, ...]
+    join: Join
+
+
+class JoinSearch:
+    """The ways to join one file. Raises DataError if it is no table."""
+
+    def __init__(self, file: Path, encoding: str | None) -> None:
+        self._encoding, self._is_json = encoding, file.suffix.lower() in json_tables.SUFFIXES
+        self._sheets = [_sheet(file, encoding, SEPARATORS)]
+        if file.suffix.lower() in (".txt", ".lst") or len(self._sheets[0].header) == 1:
+            with suppress(DataError):
+                self._sheets += [_sheet(file, encoding, [own]) for own in ALL_SEPARATORS[len(SEPARATORS) :]]
+
+    @property
+    def is_list(self) -> bool:
+        """Whether it has a single column."""
+        return not any(len(sheet.header) > 1 and _is_even(sheet) for sheet in self._sheets)
+
+    def to_images(self, index: ImageIndex) -> Join | None:
+        """The join by a column that names images."""
+        return _best(found for sheet, column in self._columns() for found in self._by_name(sheet, column, index))
+
+    def to_fields(self, targets: Sequence[Target]) -> Join | None:
+        """The join by a column with the values of a field."""
+        columns = ((sheet, column) for sheet, column in self._columns() if _is_even(sheet))
+        return _best(found for sheet, column in columns for found in self._by_value(sheet, column, targets))
+
+    def by_row_numbers(self, fields: Mapping[str, set[str]]) -> Join | None:
+        """The join of a table that has a row for each of the numbers of a field. fields: the keys of each."""
+        sheet, starts = self._sheets[0], list[Literal[0, 1]]([0, 1])
+        is_title = len(sheet.rows) > 1 and all(cell not in sheet.values(i)[1:] for i, cell in enumerate(sheet.rows[0]))
+        has_repeats = len(set(map(tuple, sheet.rows))) < len(sheet.rows)
+        headers = [True] if self._is_json else [False, *([True] if is_title and has_repeats else [])]
+        for header in headers:
+            for start in starts:
+                numbers = set(map(str, range(start, start + len(sheet.rows) - header)))
+                if name := next((name for name, keys in fields.items() if keys == numbers and len(keys) > 1), None):
+                    return Join(rows_from=start, matches=name, header=header, encoding=self._encoding)
+        return None
+
+    def _columns(self) -> Iterator[tuple[Sheet, int]]:
+        sheets = (sheet for sheet in self._sheets if len(sheet.rows) > 1)
+        return ((sheet, column) for sheet in sheets for column in range(min(MOST_KEYS, len(sheet.header))))
+
+    def _by_name(self, sheet: Sheet, column: int, index: ImageIndex) -> Iterator[_Found]:
+        cells = sample(sheet.values(column))
+        named = {found[0]: cell for cell in cells if cell and (found := index.named(cell))}
+        are_numbers = all(map(str.isdecimal, named.values()))
+        if len(named) < max(2, (NEARLY_ALL * (len(cells) - 1) if are_numbers else len(cells) / 50)):
+            return
+        folders = sum(shared_folders(cell.split("/")[:-1], path) for path, cell in named.items())
+        score = (not are_numbers, len(named), folders, len(sheet.header) > 1)
+        yield _Found(score, self._join(sheet, column, None, is_known=bool(index.named(cells[0]))))
+
+    def _by_value(self, sheet: Sheet, column: int, targets: Sequence[Target]) -> Iterator[_Found]:
+        cells = sheet.values(column)
+        keys = set(map(key_of, set(cells))) - {""}
+        for target in targets:
+            hits = [key for key in target.some if key in keys]
+            if len(set(hits)) < 2 or len(hits) < SOME * len(target.some):
+                continue
+            join = self._join(sheet, column, target.name, is_known=key_of(cells[0]) in target.keys)
+            likeness = len(keys & target.keys) / (len(keys | target.keys) - join.header)
+            is_named = join.header and ID_NAME.search(cells[0]) and len(keys) == len(cells)
+            is_chance = "".join(hits).isdecimal() and likeness < (SOME if is_named else NEARLY_ALL)
+            if not is_chance and ((said := _determined(sheet, column)) or len(keys) == len(cells)):
+                is_namesake = target.name.endswith(f":{join.key[0]}")
+                yield _Found((round(likeness, 1), min(said, 2), is_namesake, len(hits)), join)
+
+    def _join(self, sheet: Sheet, column: int, matches: str | None, *, is_known: bool) -> Join:
+        """is_known: the first row has the key of an image. If not, that image may only be missing."""
+        first, *others = sheet.values(column)
+        header = self._is_json or not (is_known or stem(first) != first or shape(first) in map(shape, sample(others)))
+        key = (first or str(column + 1)) if header else sheet.header[column]
+        return Join(key=(key,), matches=matches, header=header, encoding=self._encoding)
+
+
+def _sheet(file: Path, encoding: str | None, separators: Sequence[str]) -> Sheet:
+    """All rows but the titles, with the header as the first if there is one. Raises DataError."""
+    table = open_table(file, lambda cells: min(3, any(cells) + sum(map(bool, cells[1:]))), encoding, 3, separators)
+    rows = [cells for _, cells in table.rows()]
+    below = [cells for _, cells in table.rows(table.top)] if table.top > 1 else rows
+    if separators == SEPARATORS and len(set(map(len, below))) == 1 and len(below) > len(rows) / 2:
+        rows = below
+    return Sheet(file, numbered(max(map(len, rows), default=0)), rows)
+
+
+def _is_even(sheet: Sheet) -> bool:
+    """Whether the rows are equally long, unlike lines of prose that spaces or commas cut."""
+    lengths = Counter(map(len, sheet.rows[:200]))
+    return max(lengths.values(), default=0) >= NEARLY_ALL * lengths.total()
+
+
+def _determined(sheet: Sheet, key: int) -> int:
+    """How many other columns have a single value for each key."""
+    keys, columns = sheet.values(key), set(range(min(MOST_KEYS, len(sheet.header)))) - {key}
+    return sum(len(set(zip(keys, sheet.values(i), strict=True))) == len(set(keys)) for i in columns)
+
+
+def _best(found: Iterator[_Found]) -> Join | None:
+    best = max(found, key=lambda own: own.score, default=None)
+    return best.join if best else None

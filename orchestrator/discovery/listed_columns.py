@@ -1,0 +1,63 @@
+"""Says which columns and lists are worth showing. The user can choose the others too."""
+
+import re
+from collections import defaultdict
+from collections.abc import Sequence
+from pathlib import Path
+
+from quorate.orchestrator.discovery.columns import divide_alike
+from quorate.orchestrator.discovery.fields import MOST, ColumnField, Field
+from quorate.orchestrator.discovery.tables import Family
+from quorate.workers.data.field_values import are_marks
+from quorate.workers.data.layouts import matching_files
+from quorate.workers.data.part_names import parts_within
+from quorate.workers.data.path_patterns import has_fields
+
+COVERED = 1 / 3
+"""A table is listed if it names this share of the images that the fullest table of labels names."""
+
+FEW_MEASUREMENTS = 3
+"""If a table has more columns with fractions, they are not listed."""
+
+FRACTION = re.compile(r"-?\d*\.0*[1-9]\d*")
+
+
+def listed_columns(
+    fields: Sequence[ColumnField], families: Sequence[Family], in_paths: Sequence[Field]
+) -> list[ColumnField]:
+    """The columns, table by table, and then the lists that do not repeat a field of the paths."""
+    tables = defaultdict[Path, list[ColumnField]](list)
+    for field in _outside_patterns([field for field in fields if field.column]):
+        tables[field.table].append(field)
+    covered = {table: sum(map(any, zip(*(f.values for f in own), strict=True))) for table, own in tables.items()}
+    best = max((covered.get(family.file, 0) for family in families), default=0)
+    found = []
+    for table, own in tables.items():
+        is_chance = own[0].join.matches and covered[table] < (1 - MOST) * len(own[0].values)
+        if not is_chance and (covered[table] >= COVERED * best or parts_within(table.name)):
+            found += _without_measurements([field for field in own if field.divides or _has_marks(field)])
+    lists = _outside_patterns([field for field in fields if not field.column])
+    return found + [field for field in lists if _adds_to(field, in_paths)]
+
+
+def _outside_patterns(fields: list[ColumnField]) -> list[ColumnField]:
+    """Without the fields of `train.csv`, if there are some of `{split}.csv`."""
+    patterns = {field.table for field in fields if has_fields(str(field.table)) and not field.family}
+    members = {file for pattern in patterns for file in matching_files(pattern)}
+    return [field for field in fields if field.table not in members]
+
+
+def _has_marks(field: ColumnField) -> bool:
+    """Whether a column has an X for some images, and nothing for the others."""
+    return bool(field.counts) and are_marks(field.counts) and not field.is_filled
+
+
+def _without_measurements(fields: list[ColumnField]) -> list[ColumnField]:
+    others = [field for field in fields if not any(map(FRACTION.fullmatch, field.counts))]
+    return others if len(fields) - len(others) > FEW_MEASUREMENTS else fields
+
+
+def _adds_to(field: ColumnField, others: Sequence[Field]) -> bool:
+    if len(field.counts) < 2:
+        return 0 < field.counts.total() < MOST * len(field.values)
+    return not any(divide_alike(field.values, other.values) for other in others if other.gives_split)

@@ -1,0 +1,252 @@
+"""Any table or list that can be joined to the images has fields, and any mix of fields can have the roles."""
+
+import json
+import shlex
+from pathlib import Path
+
+import pytest
+from pydantic import ValidationError
+
+from quorate.orchestrator.discovery.labelled import read_labelled
+from quorate.orchestrator.discovery.reading import Choices
+from quorate.orchestrator.use.scoring.columns import _texts
+from quorate.schemas.errors import ConfigError, DataError
+from quorate.workers.datasets.folder import Folder
+from tests.support.layouts import Found, answers, expand, found, photos, table, texts
+
+PETS = ("cat", "dog")
+TRUTH = {f"x{n}.png": PETS[n % 3 == 0] for n in range(12)}
+
+
+@pytest.fixture(autouse=True)
+def _here(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("QUORATE_CACHE", str(tmp_path / "cache"))
+
+
+def _with(options: str) -> Found:
+    return found("data", *shlex.split(options))
+
+
+def _labels(result: Found) -> dict[str, str]:
+    return {path.relative_to(Path("data").absolute()).as_posix(): name for path, name in result.labels().items()}
+
+
+def _tested(result: Found) -> set[str]:
+    return {path.stem for path in result.files("test")}
+
+
+def _lines(template: str) -> str:
+    return "".join(template.format(name=name, pet=pet, n=n) + "\n" for n, (name, pet) in enumerate(TRUTH.items()))
+
+
+@pytest.mark.parametrize(
+    ("file", "text"),
+    [
+        ("l.json", json.dumps(TRUTH)),
+        ("l.json", json.dumps({name: {"is": pet} for name, pet in TRUTH.items()})),
+        ("l.json", json.dumps({pet: [name for name in TRUTH if TRUTH[name] == pet] for pet in PETS})),
+        ("l.json", json.dumps({"v": 1, "files": [{"f": name, "is": {"a": [pet]}} for name, pet in TRUTH.items()]})),
+        ("l.json", json.dumps({"labels": list(TRUTH.items())})),
+        ("l.jsonl", _lines('{{"f": "{name}", "is": "{pet}"}}')),
+        ("l.txt", _lines("{pet} {name}")),
+        ("l.txt", _lines("{name}|{pet}")),
+        ("l.txt", _lines("{pet}")),
+        ("l.csv", "kind\n" + _lines("{pet}")),
+        ("l.csv", "scan,kind\n" + _lines("x{n}.dcm,{pet}")),
+        ("l.csv", "Our pets;\n\nid;kind\n" + _lines("00{n};{pet}")),
+    ],
+    ids=lambda text: text[:20],
+)
+def test_labels_in_other_forms_are_offered_and_read(file: str, text: str) -> None:
+    photos("data/{name}", name=TRUTH)
+    texts(f"data/{file}", text)
+    assert _labels(answers("which field has the classes")[0]) == TRUTH
+
+
+def test_a_table_of_patients_gives_each_of_their_images_its_roles() -> None:
+    photos("data/patient_0{p}/{i}.png", i="ab", p=range(1, 8))
+    table("data/p.csv", "who,grade,clinic,age", *(f"Patient-{p},{PETS[p % 2]},c{p // 4},{p}0" for p in range(1, 7)))
+    result = _with("--role class=grade --role owner=clinic --role group=folder1")
+    assert _labels(result) == {f"patient_0{p}/{i}.png": PETS[p % 2] for p in range(1, 7) for i in "ab"}
+    assert {path.parent.name[-1] for path in result.owners.clients["c1"].images.paths} == set("456")
+    assert "in p.csv, who is folder1" in result.said and "left out (no class): 2, such as patient_07/" in result.said
+    labelled = read_labelled(Path("e.yaml"), Choices(), Path("cache"))
+    assert _texts("age", labelled) == [f"{path.parent.name[-1]}0" for path in labelled.images.paths]
+
+
+def test_lists_may_refer_to_the_ids_in_other_lists() -> None:
+    photos("data/{name}", name=TRUTH)
+    texts("data/images.txt", _lines("10{n} {name}"))
+    table("data/labels.txt", "", *(f"10{n} {PETS.index(pet)}" for n, pet in enumerate(TRUTH.values())))
+    table("data/names.txt", "", *PETS)
+    table("data/use.txt", "", *(f"10{n} {'yes' if n < 8 else 'no'}" for n in range(12)))
+    result = _with("--role class=names.txt:column1 --role train=use.txt:column2=yes")
+    assert (_labels(result), _tested(result)) == (TRUTH, {"x8", "x9", "x10", "x11"})
+
+
+def test_numbered_rows_mean_only_the_images_beside_them() -> None:
+    photos("data/{s}/{i}.png", s=["train", "val", "test"], i=range(6))
+    table("data/train/labels.txt", "", *PETS * 3)
+    table("data/val/labels.txt", "", *PETS[::-1] * 3)
+    parts = {"train": 0, "val": 1}
+    truth = {f"{part}/{i}.png": PETS[(i + shift) % 2] for part, shift in parts.items() for i in range(6)}
+    assert _labels(_with("--role class=column1")) == truth
+
+
+@pytest.mark.parametrize(("ending", "header", "row"), [("txt", "", "{c}{i}"), ("csv", "n,file", "{c},{c}{i}.png")])
+def test_a_split_beside_the_table_of_labels_is_offered(ending: str, header: str, row: str) -> None:
+    photos("data/img/{c}{i}.png")
+    table("data/all.csv", "file,label", "{c}{i}.png,my {c}")
+    table(f"data/train.{ending}", header, row, i=range(4))
+    table(f"data/test.{ending}", header, row, i=[4])
+    option = f"--role 'split={{split}}.{ending}'"
+    assert f"the data give a split of 10 images; to keep it, add {option}" in found("data").said
+    result = _with(option)
+    assert (result.images.classes, _tested(result)) == (("my cat", "my dog"), {"cat4", "dog4"})
+
+
+@pytest.mark.parametrize("row", ["z{i}.png", "z{i}.png 0"])
+def test_a_test_list_without_labels_does_not_drop_the_other_lists(row: str) -> None:
+    photos("data/{a}{i}.png", a="vwxyz")
+    table("data/train.txt", "", "v{i}.png 0", "w{i}.png 1")
+    table("data/val.txt", "", "x{i}.png 0", "y{i}.png 1")
+    table("data/test.txt", "", row)
+    result = _with("--role class=column2")
+    assert (len(result.images), _tested(result)) == (20, set(expand("{a}{i}", a="xy")))
+
+
+def test_an_image_in_two_lists_is_not_trained_on() -> None:
+    photos("data/{c}/{c}{i}.png")
+    table("data/train.txt", "", "{c}/{c}{i}.png")
+    table("data/test.txt", "", "{c}/{c}4.png", "bird/cat0.png")
+    result = _with("--role split={split}.txt")
+    assert _tested(result) == {"cat4", "dog4"} and "and so not trained on: 2" in result.said
+
+
+@pytest.mark.parametrize("role", ["test=folder1=*Probe", "train=folder1=catA,dogA", "test=held.txt", "test=fold=2"])
+def test_any_values_can_be_the_test(role: str) -> None:
+    photos("data/{c}{k}/{c}_{k}{i}.png", k=["A", "Probe"])
+    table("data/held.txt", "", "{c}_Probe{i}")
+    table("data/folds.csv", "file,fold,x", "{c}_A{i},1,{i}", "{c}_Probe{i},2.0,{i}")
+    result = _with(f"--role class=name:1 --role {role}")
+    assert (len(result.images), _tested(result)) == (20, set(expand("{c}_Probe{i}")))
+
+
+def test_the_first_field_that_an_image_has_gives_its_class() -> None:
+    photos("data/train/{c}/{c}{i}.png")
+    photos("data/test/{name}", name=TRUTH)
+    texts("data/answers.csv", "file,kind\n" + _lines("{name},{pet}"))
+    result = _with("--role class=kind --role class=folder2 --role split=folder1")
+    assert (result.images.class_counts().tolist(), len(result.files("test"))) == ([5 + 8, 5 + 4], 12)
+
+
+def test_marks_in_columns_and_characters_of_names_are_fields() -> None:
+    photos("data/V0{p}H{k}01.png", k="EO")
+    table("data/l.csv", "file,sick,well", "V0{p}HE01,X,", "V0{p}HO01,,x")
+    result = _with("--role class=sick+well --role group=name:chars1..3")
+    assert {(path[4], name) for path, name in _labels(result).items()} == {("E", "sick"), ("O", "well")}
+    assert len(set(result.images.groups)) == 6
+
+
+def test_owners_that_only_repeat_the_chosen_classes_are_dropped() -> None:
+    for number, pet in enumerate(PETS):
+        photos(f"data/{number}/{{p}}/{pet}-{{i}}.png")
+    assert "simulated" not in found("data").said and "simulated" in _with("--role class=name:1").said
+
+
+def test_the_list_of_folders_shows_what_is_not_read() -> None:
+    photos("data/more/{c}/{p}{i}.png")
+    photos("data/{c}/{i}.png")
+    said = found("data").said
+    assert "  more/: 60 images, all read" in said and "  cat/: 5 images, none read, such as 2.png" in said
+    assert "folders;" not in _with("--exclude more").said
+
+
+def test_a_name_without_its_number_is_listed_and_rows_of_measurements_are_not() -> None:
+    photos("data/{o}/{k}_{o}_{i}.png", k=["red_fox", "grey_sea_gull"], o=["a"])
+    table("data/l.csv", "file,label,m1,m2,m3,m4", "{k}_a_{i},{k}" + ",0.{i}1" * 4, k=["red_fox", "grey_sea_gull"])
+    fields = found("data").said.partition("fields;")[2]
+    assert "name:1..-2" in fields and "m1" not in fields
+
+
+def test_a_column_of_words_beside_columns_with_0_and_1_is_offered() -> None:
+    photos("data/{name}", name=TRUTH)
+    table("data/l.csv", "file,kind,dark,wet", *(f"{k},{TRUTH[k]},{n % 2},{n // 6}" for n, k in enumerate(TRUTH)))
+    assert "if another has the classes, add --role class=kind (cat, dog)" in found("data").said
+
+
+@pytest.mark.parametrize(
+    ("options", "error", "says"),
+    [
+        ("--role test=folder1", ConfigError, "needs the values of that part .write --role test=folder1=paris"),
+        ("--role test=folder1=rome", DataError, "folder1 has no value 'rome' .it has berlin, paris"),
+        ("--role test=folder1=paris --role split=folder1", ConfigError, "replaces the role split"),
+        ("--role split={split}.txt", DataError, "no file matches"),
+        ("--role class=cut.json:value", DataError, "cannot read .*cut.json as JSON"),
+        ("--role class=deep.json:value", DataError, "cannot read .*deep.json as JSON"),
+        ("--role class=wide.json:value", DataError, "more than 200 columns"),
+    ],
+)
+def test_a_wrong_choice_is_one_line(options: str, error: type, says: str) -> None:
+    photos("data/{o}/{c}/{i}.png")
+    texts("data/cut.json", json.dumps(TRUTH)[:-9])
+    texts("data/deep.json", "[" * 100_000)
+    texts("data/wide.json", json.dumps([{n: 1} for n in range(201)]))
+    with pytest.raises(error, match=says):
+        _with(options)
+
+
+@pytest.mark.parametrize(
+    ("tables", "says"),
+    [
+        ({}, "is no field"),
+        ({"a.csv": {}}, "either `key` or `rows_from`"),
+        ({"a.csv": {"rows_from": 0}}, "`matches` must name"),
+        ({"a.csv": {"key": "id", "matches": "a.csv:x"}}, "joined to itself"),
+    ],
+)
+def test_wrong_tables_in_an_experiment_are_refused(tables: dict, says: str) -> None:
+    with pytest.raises(ValidationError, match=says):
+        Folder.Params(root="data", roles={"class": "a.csv:x"}, tables=tables)
+
+
+def test_a_run_leaves_out_rows_that_disagree_and_refuses_shifted_cells() -> None:
+    photos("data/{name}", name=TRUTH)
+    data = Folder(Folder.Params(root="data", roles={"class": "l.csv:kind"}, tables={"l.csv": {"key": "file"}}))
+    texts("data/l.csv", "file,kind\nx1.png,dog\n" + _lines("{name},{pet}"))
+    assert "left out (its rows differ in the class): x1.png" in data.images(Path()).notes
+    texts("data/l.csv", "file,kind\nx1.png,big,dog\n")
+    with pytest.raises(DataError, match="row 2: 3 cells for 2 columns"):
+        data.images(Path())
+
+
+@pytest.mark.parametrize("options", ["", "--role class=ant+cat+dog"])
+def test_all_tables_of_a_split_decide_on_the_classes_and_on_several_labels(options: str) -> None:
+    photos("data/{s}/{k}{i}.png", k="ab")
+    table("data/test/_classes.csv", "filename,cat,dog", "a{i}.png,1,0", "b{i}.png,0,1")
+    table("data/train/_classes.csv", "filename,ant,cat,dog", "a{i}.png,1,1,0", "b{i}.png,0,0,1")
+    result = _with(options)
+    assert (result.images.class_counts().tolist(), len(result.files("test"))) == ([5, 10, 10], 10)
+    assert "has no column ant" in result.said
+
+
+def test_several_labels_in_one_table_of_a_split_count_for_all() -> None:
+    photos("data/{k}{i}.png", k="abcd")
+    table("data/test.csv", "file,finding", "a{i}.png,cat", "b{i}.png,dog")
+    table("data/train.csv", "file,finding", "c{i}.png,cat|dog", "d{i}.png,dog")
+    assert found("data").images.class_counts().tolist() == [10, 15]
+
+
+def test_an_image_in_the_tables_of_two_parts_is_not_trained_on() -> None:
+    photos("data/{c}/{i}.png")
+    table("data/train.csv", "file,label", "{c}/{i}.png,{c}")
+    table("data/val.csv", "file,label", "{c}/4.png,{c}")
+    result = found("data")
+    assert (len(result.images), _tested(result)) == (10, {"4"}) and "not trained on: 2" in result.said
+
+
+def test_a_rare_value_of_a_field_is_shown() -> None:
+    photos("data/{o}/{c}_{i}.png")
+    photos("data/paris/cta_1.png")
+    assert "      rare: cta (1)" in found("data").said

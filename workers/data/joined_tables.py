@@ -1,0 +1,173 @@
+"""Joins a table to the images under a root. A row names an image, or a value of a field, such as a patient's folder."""
+
+import os
+from collections import defaultdict
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from pathlib import Path
+from posixpath import dirname
+from typing import Annotated, Literal, NamedTuple, Self
+
+from pydantic import AfterValidator, BeforeValidator, model_validator
+
+from quorate.infra.formats.tables import ALL_SEPARATORS, SEPARATORS, open_table
+from quorate.infra.formats.text_encoding import text_encoding
+from quorate.schemas.base import Frozen
+from quorate.schemas.errors import DataError
+from quorate.schemas.validation_errors import suggestion
+from quorate.workers.data._group_rules import as_tuple
+from quorate.workers.data.image_index import ImageIndex, shared_folders
+from quorate.workers.data.layouts import matching_files
+from quorate.workers.data.name_words import stem, words
+from quorate.workers.data.part_names import parts_within
+from quorate.workers.data.path_fields import PATH_FIELD
+from quorate.workers.data.path_patterns import Fields
+from quorate.workers.data.table_columns import column_indices, plain
+
+
+class Join(Frozen):
+    """key: the columns that say what a row is about. rows_from: instead, the rows are numbered from 0 or 1.
+
+    matches: the field that has these keys or numbers; None if the key names an image.
+    """
+
+    key: Annotated[tuple[str, ...], BeforeValidator(as_tuple)] = ()
+    rows_from: Literal[0, 1] | None = None
+    matches: str | None = None
+    header: bool = True
+    encoding: Annotated[str, AfterValidator(text_encoding)] | None = None
+
+    @model_validator(mode="after")
+    def _check_key(self) -> Self:
+        if bool(self.key) == (self.rows_from is not None):
+            raise ValueError("a table needs either `key` or `rows_from`")
+        if not self.matches and len(self.key) != 1:
+            raise ValueError("`matches` must name the field that has these keys or numbers")
+        return self
+
+    def __str__(self) -> str:
+        key = " with ".join(self.key) or f"the row's number from {self.rows_from}"
+        return f"{key} is {self.matches}" if self.matches else f"{key} names the image"
+
+
+class Row(NamedTuple):
+    """columns: the index of each in its table. table: what the pattern's field says of that table, or else its name."""
+
+    key: str
+    cells: Sequence[str]
+    columns: Mapping[str, int]
+    table: str
+
+    def cell(self, column: str) -> str:
+        """The cell in the column with this plain name; empty if there is none."""
+        place = self.columns.get(column, len(self.cells))
+        return self.cells[place] if place < len(self.cells) else ""
+
+
+def key_of(text: str) -> str:
+    """A key without case, separators, leading zeros, and the folders and the extension of a file."""
+    if (name := stem(text)) != text:
+        return words(name.replace("\\", "/").rpartition("/")[2])
+    return ("-" if text.startswith("-") else "") + words(text.removesuffix(".0"))
+
+
+class JoinedTable:
+    """The rows of each image of an index. Raises DataError.
+
+    pattern: the table's path from the root, or a pattern for several. values: those of the field `join.matches`.
+    """
+
+    def __init__(self, pattern: str, join: Join, index: ImageIndex, values: Sequence[str] = ()) -> None:
+        self.pattern, self.join, self._index = pattern, join, index
+        self.header: list[str] = []
+        self._columns: set[str] = set()
+        self._images_by_key = defaultdict[str, list[str]](list)
+        for path, value in zip(index.images, values, strict=False):
+            self._images_by_key[key_of(value)].append(path)
+        self._rows = defaultdict[str, list[Row]](list)
+        for file, fields in matching_files(index.root / pattern, reads_json=True).items():
+            self._add(file, fields)
+        if not join.matches:
+            self._rows.update({path: _closest(rows, path) for path, rows in self._rows.items() if len(rows) > 1})
+
+    def cells(self, column: str = "") -> list[Collection[str]]:
+        """For each image the different cells of its rows; without a column, their tables. Raises DataError."""
+        if (name := plain(column)) and name not in self._columns:
+            raise DataError(f"{self.pattern} has no column {column!r}", hint=suggestion(column, self.header))
+        rows = [self._rows.get(path, ()) for path in self._index.images]
+        shared = {id(own): own for own in rows}  # the images of one key share their list
+        cells = {i: {row.cell(name) if name else row.table for row in own} - {""} for i, own in shared.items()}
+        return [cells[id(own)] for own in rows]
+
+    def _add(self, file: Path, fields: Fields) -> None:
+        rows = defaultdict[str, list[Row]](list)
+        for row in self._read(file, next(iter(fields.values()), file.stem)):
+            rows[row.key].append(row)
+        images = {key: self._images(key) for key in rows}
+        folders = {dirname(path) for paths in images.values() for path in paths}
+        if not self.join.matches or PATH_FIELD.fullmatch(self.join.matches):
+            folders = _meant_folders(folders, Path(os.path.relpath(file, self._index.root)).as_posix(), fields)
+        for key, paths in images.items():
+            meant = [path for path in paths if dirname(path) in folders]
+            if not self.join.matches:
+                meant = [*paths] if len(paths) == 1 else meant if len(meant) == 1 else []
+            for path in meant:
+                self._rows[path] = [*self._rows[path], *rows[key]] if path in self._rows else rows[key]
+
+    def _images(self, key: str) -> Sequence[str]:
+        if not self.join.matches:
+            return self._index.named(key) if key else ()
+        return self._images_by_key.get(own, ()) if (own := key_of(key)) else ()
+
+    def _read(self, file: Path, name: str) -> Iterator[Row]:
+        join = self.join
+        table = open_table(file, self._fit, join.encoding, 2, ALL_SEPARATORS if join.key else SEPARATORS)
+        rows = list(table.rows(table.top if join.header else 1))
+        if not rows:
+            return
+        top, header = rows.pop(0) if join.header else (0, numbered(max(len(cells) for _, cells in rows)))
+        columns = column_indices(header)
+        if missing := next((key for key in join.key if plain(key) not in columns), None):
+            raise DataError(f"{file} has no column {missing!r}", hint=suggestion(missing, header))
+        self.header += [title for title in header if title and plain(title) not in self._columns]
+        self._columns |= columns.keys()
+        keys = list(map(plain, join.key))
+        for number, cells in rows:
+            if any(cells[len(header) :]):
+                hint = f"a cell that contains {table.separator[0]!r} needs quotation marks"
+                raise DataError(f"{file}: row {number}: {len(cells)} cells for {len(header)} columns", hint=hint)
+            row = Row(str(number - top - 1 + (join.rows_from or 0)), cells, columns, name)
+            yield row._replace(key=" ".join(map(row.cell, keys))) if keys else row
+
+    def _fit(self, cells: Sequence[str]) -> int:
+        """The header has the key's name. Without one, the separator is right if the key finds an image."""
+        columns = column_indices(cells if self.join.header else numbered(len(cells)))
+        keys = [cells[columns[name]] for name in map(plain, self.join.key) if name in columns]
+        fits = len(keys) == len(self.join.key) and (self.join.header or self._images(" ".join(keys)))
+        return 2 * bool(fits) + (len(cells) > 1)
+
+
+def numbered(width: int) -> list[str]:
+    """The names of the columns of a table without a header."""
+    return [f"column{number + 1}" for number in range(width)]
+
+
+def _meant_folders(folders: set[str], table: str, fields: Fields) -> set[str]:
+    """Names and numbers may begin anew in each folder. A table then means those beside it, or named like it."""
+    parts = parts_within(fields.get("split", "")) or parts_within(table)
+    names = {text.lower() for text in fields.values()}
+    tests: list[Callable[[str], object]] = [
+        lambda folder: f"{folder}/".startswith(f"{dirname(table)}/") and folder,
+        lambda folder: any(parts_within(name) == parts for name in folder.split("/") if parts),
+        lambda folder: names.intersection(folder.lower().split("/")),
+    ]
+    for test in tests:
+        folders = set(filter(test, folders)) or folders
+    return folders
+
+
+def _closest(rows: list[Row], path: str) -> list[Row]:
+    """The rows that have most of an image's folders. The others are about missing files with the same name."""
+    shared = [shared_folders(row.key.replace("\\", "/").split("/")[:-1], path) for row in rows]
+    most = max(shared)
+    is_bare = [not {"/", "\\"}.intersection(row.key) for row in rows]
+    return [row for row, count, bare in zip(rows, shared, is_bare, strict=True) if bare or count or not most]

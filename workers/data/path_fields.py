@@ -1,0 +1,74 @@
+"""The fields in the path of an image: `folder2`, `folder-1`, `name`, and parts of these, such as `name:1..3`."""
+
+import re
+from collections.abc import Sequence
+from typing import NamedTuple, Self
+from unicodedata import normalize
+
+from quorate.workers.data.name_parts import Places, Span, places_of
+from quorate.workers.data.name_words import stem
+
+PATH_FIELD = re.compile(r"(?:folder(-?[1-9]\d?)|name)(?::(chars?)?([^+]*))?", re.IGNORECASE)
+
+FILE_NAME = 0
+"""The level of a file's own name. Folders count from 1 below the root, or from -1 above the file."""
+
+WHOLE_NAME = Span(1, -1)
+
+
+class Place(NamedTuple):
+    """Where a field is. span: the parts of the name at this level, or its characters; None for a whole folder."""
+
+    level: int
+    span: Span | None = None
+    counts_characters: bool = False
+
+    @classmethod
+    def parse(cls, name: str) -> Self | None:
+        """The place of a field with this name; None for the name of something else. Raises ValueError."""
+        if not (found := PATH_FIELD.fullmatch(name)):
+            return None
+        level = int(found[1] or FILE_NAME)
+        if found[3] is None:
+            return cls(level, None if level else WHOLE_NAME)
+        return cls(level, Span.parse(found[3]), bool(found[2]))
+
+    def __str__(self) -> str:
+        name = f"folder{self.level}" if self.level else "name"
+        if self.counts_characters:
+            return f"{name}:chars{self.span}"
+        return f"{name}:{self.span}" if self.span and (self.level or self.span != WHOLE_NAME) else name
+
+
+class PathValues:
+    """The values of such fields in some relative paths with forward slashes."""
+
+    def __init__(self, paths: Sequence[str]) -> None:
+        self.paths = [normalize("NFC", path).split("/") for path in paths]
+        self._parts: dict[int, dict[str, Places]] = {}
+
+    def at(self, place: Place) -> list[str]:
+        """One value for each path; empty where it has no such folder or part."""
+        names, span = self._names(place.level), place.span
+        if span is None:
+            return names
+        if place.counts_characters:
+            pieces = {name: _characters(name if place.level else stem(name)) for name in set(names)}
+        else:
+            pieces = self.parts(place.level)
+        texts = {name: span.text(name, own) for name, own in pieces.items()}
+        return [texts[name] for name in names]
+
+    def parts(self, level: int) -> dict[str, Places]:
+        """Where the parts of each name at a level are."""
+        if level not in self._parts:
+            self._parts[level] = {name: places_of(name, is_file=not level) for name in set(self._names(level))}
+        return self._parts[level]
+
+    def _names(self, level: int) -> list[str]:
+        index = level - 1  # also right for the file's name, and for folders that count from it
+        return [path[index] if len(path) > abs(level) else "" for path in self.paths]
+
+
+def _characters(name: str) -> Places:
+    return [(i, i + 1) for i in range(len(name))]
