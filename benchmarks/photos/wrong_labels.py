@@ -1,5 +1,6 @@
 """How many labels `quorate review` finds when 5 % of them are changed at random: see docs/measured-checks.md."""
 
+from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
 from statistics import fmean
@@ -15,27 +16,33 @@ from quorate.orchestrator.discovery.reading import Choices
 from quorate.orchestrator.use.review import suspects
 
 CHANGED, LOOKED_AT, RARE = 0.05, 0.1, 20
-HEAD = ("set", "images", "classes", "found, %", "worst seed, %", "doubted without changes, %", "rare, %", "common, %")
+FEW, MANY = 2, 8
+HEAD = ("set", "images", "classes", "found, %", "worst seed, %", "doubted without changes, %")
+RARE_HEAD = ("set", "rare, %", "common, %", "wrong in, %", "wrong out, %", "many wrong, %", "found, %")
 
 
 @click.command()
 @click.argument("sets", type=click.Path(exists=True, file_okay=False, path_type=Path))
 @click.option("--seeds", default=10, show_default=True, type=click.IntRange(1))
-def main(sets: Path, seeds: int) -> None:
+@click.option("--draws", default=5, show_default=True, type=click.IntRange(1), help="Cuts of each class.")
+def main(sets: Path, seeds: int, draws: int) -> None:
     """SETS has a folder for each data set, in a form that `quorate init` reads."""
     logs.set_up_library()
     cache, rows, means = settings.read().cache, [], []
+    rare = {}
     for folder in sorted(path for path in sets.iterdir() if path.is_dir() and not path.name.startswith((".", "_"))):
         labelled = read_labelled(folder, Choices(), cache)
         labelled, features = suspects.with_features(labelled, suspects.model_for(labelled), cache)
         found = [share_found(labelled, features, seed) for seed in range(seeds)]
         doubted = fmean(suspect.suspicion > 0 for suspect in suspects.suspects(labelled, features))
-        shares = (
-            f"{100 * share:.1f}" for share in (fmean(found), min(found), doubted, *rare_doubts(labelled, features))
-        )
+        shares = (f"{100 * share:.1f}" for share in (fmean(found), min(found), doubted))
         rows.append([f"`{folder.name}`", f"{len(features):,}", str(len(labelled.images.classes)), *shares])
         means.append(fmean(found))
-    click.echo(markdown.table(list(HEAD), [*rows, ["mean", "", "", f"{100 * fmean(means):.1f}", "", "", "", ""]]))
+        rare[f"`{folder.name}`"] = np.mean(list(rare_shares(labelled, features, draws)), axis=0)
+    click.echo(markdown.table(list(HEAD), [*rows, ["mean", "", "", f"{100 * fmean(means):.1f}", "", ""]]))
+    rare["mean"] = np.mean(list(rare.values()), axis=0)
+    rows = [[name, *(f"{100 * share:.1f}" for share in own)] for name, own in rare.items()]
+    click.echo("\n" + markdown.table(list(RARE_HEAD), rows))
 
 
 def share_found(labelled: Labelled, features: torch.Tensor, seed: int) -> float:
@@ -48,17 +55,29 @@ def share_found(labelled: Labelled, features: torch.Tensor, seed: int) -> float:
     return float(np.isin(changed, [suspect.place for suspect in ranked[: round(LOOKED_AT * len(images))]]).mean())
 
 
-def rare_doubts(labelled: Labelled, features: torch.Tensor) -> tuple[float, float]:
-    """The doubted share of a class that is cut to 20 images, and of the others. Each class is the rare one in turn."""
-    random, labels, shares = np.random.default_rng(0), labelled.images.labels, []
-    for rare in range(len(labelled.images.classes)):
-        cut = random.permutation(np.flatnonzero(labels == rare))[RARE:]
-        kept = np.setdiff1d(np.arange(len(labels)), cut)
-        ranked = suspects.suspects(replace(labelled, images=labelled.images.take(kept)), features[kept])
-        is_doubted = np.array([suspect.suspicion > 0 for suspect in ranked])
-        is_rare = labels[kept][[suspect.place for suspect in ranked]] == rare
-        shares.append((is_doubted[is_rare].mean(), is_doubted[~is_rare].mean()))
-    return fmean(own for own, _ in shares), fmean(others for _, others in shares)
+def rare_shares(labelled: Labelled, features: torch.Tensor, draws: int) -> Iterator[tuple[float, ...]]:
+    """The shares of RARE_HEAD for each cut of a class to 20 images. Each class is the rare one in turn."""
+    labels = labelled.images.labels
+    for seed, rare in enumerate(draws * list(range(len(labelled.images.classes)))):
+        random = np.random.default_rng([seed, rare])
+        kept = np.setdiff1d(np.arange(len(labels)), random.permutation(np.flatnonzero(labels == rare))[RARE:])
+        cut, x = replace(labelled, images=labelled.images.take(kept)), features[kept]
+        own, others = (
+            random.permutation(np.flatnonzero(side)) for side in (labels[kept] == rare, labels[kept] != rare)
+        )
+        right, few, many = (doubts_after_exchange(cut, x, own[:count], others[:count]) for count in (0, FEW, MANY))
+        doubts = right[own], right[others], few[others[:FEW]], few[own[:FEW]], many[others[:MANY]]
+        yield *map(fmean, doubts), share_found(cut, x, seed)
+
+
+def doubts_after_exchange(
+    labelled: Labelled, features: torch.Tensor, these: np.ndarray, those: np.ndarray
+) -> np.ndarray:
+    """Whether each image is doubted, bool (N,), after these images have exchanged their labels with those."""
+    labels = labelled.images.labels.copy()
+    labels[these], labels[those] = labels[those], labels[these]
+    ranked = suspects.suspects(replace(labelled, images=replace(labelled.images, labels=labels)), features)
+    return np.isin(np.arange(len(labels)), [suspect.place for suspect in ranked if suspect.suspicion > 0])
 
 
 if __name__ == "__main__":
