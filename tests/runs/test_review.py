@@ -127,6 +127,35 @@ def test_a_rare_class_is_doubted_no_more_than_a_common_one(deviation, has_severa
     assert (scores[:500, 0] < 0.5).float().mean() > 0.5
 
 
+def doubts_with_a_rare_class(exchanged):
+    """Doubts (draws, images). The first 20 images are a class, and the first few exchange labels with the last."""
+    random, truth, doubts = np.random.default_rng(0), np.r_[np.zeros(20, int), 1 + np.arange(400) % 4], []
+    labels = truth.copy()
+    labels[:exchanged], labels[::-1][:exchanged] = truth[::-1][:exchanged], 0
+    y = torch.eye(5)[labels]
+    for _ in range(20):
+        x = torch.tensor(random.normal(size=(420, 100)) + 3.5 * np.eye(100)[truth]).float()
+        scores = ridge.left_out_scores(x, y, torch.arange(420))
+        doubts.append((suspects.judged(scores, y.bool(), has_several_labels=False)[1] != y).any(dim=1).numpy())
+    return np.array(doubts)
+
+
+def test_a_class_that_is_learned_from_few_images_is_doubted_no_more_than_the_others():
+    doubts = doubts_with_a_rare_class(exchanged=0)
+    assert doubts[:, :20].mean() <= doubts[:, 20:].mean() < 0.1
+
+
+@pytest.mark.parametrize("exchanged", [2, 8])
+def test_wrong_labels_in_and_out_of_a_rare_class_are_doubted(exchanged):
+    doubts = doubts_with_a_rare_class(exchanged)
+    assert doubts[:, :exchanged].mean() > 0.75 and doubts[:, -exchanged:].mean() > 0.75
+
+
+def test_the_largest_classes_a_stray_label_and_an_empty_class_get_no_allowance():
+    y = torch.eye(5).bool().repeat_interleave(torch.tensor([100, 100, 25, 1, 0]), dim=0)
+    assert suspects.allowances(y).tolist() == pytest.approx([0, 0, 0.2, 0, 0])
+
+
 @pytest.mark.slow
 def test_the_corrected_table_trains_in_the_way_that_the_command_advises():
     rows, done = review("images")

@@ -36,6 +36,9 @@ SMALLEST_GAP = 0.05
 SMALLEST_DEVIATION = 0.1
 """As a share of the gap. It keeps the border away from scores that hardly vary."""
 
+ALLOWANCE = 2.0
+"""In gaps, for a single image. More would hide wrong labels in a rare class: see docs/measured-checks.md."""
+
 SLIGHT = 0.02
 """The least suspicion of a doubted label: 51 points."""
 
@@ -96,14 +99,26 @@ def suspects(labelled: Labelled, features: torch.Tensor) -> list[Suspect]:
 def judged(scores: torch.Tensor, y: torch.Tensor, *, has_several_labels: bool) -> tuple[torch.Tensor, torch.Tensor]:
     """By how much another answer beats each label (N,), and the suggested labels (N, K). y: the labels, bool (N, K).
 
-    Suggestions ignore how common a class is. The margin does not, because a rare class collects more wrong labels.
+    Suggestions make up for how rare a class is. The margin does not, because a rare class collects more wrong labels.
     """
     even = evened(scores, y)
     if has_several_labels:  # both must object, or the doubts of many rare labels would add up to nearly all images
         is_doubted = ((scores > 0.5) != y) & ((even > 0.5) != y)
         return torch.where(y, 1 - 2 * scores, 2 * scores - 1).amax(dim=1), y ^ is_doubted
     rival = scores.masked_fill(y, -torch.inf).amax(dim=1)
-    return rival - scores[y], torch.arange(y.shape[1]) == even.argmax(dim=1, keepdim=True)
+    return rival - scores[y], torch.arange(y.shape[1]) == (even + y * allowances(y)).argmax(dim=1, keepdim=True)
+
+
+def allowances(y: torch.Tensor) -> torch.Tensor:
+    """By how much another class must beat a label of each class (K,), in evened scores.
+
+    The other classes have seen few images of a rare class, so they claim many of them. The error of what is learned
+    from n images falls with the root of n, and a class is allowed what it has beyond the largest one. Only the
+    counts matter, so a class gains nothing from bad scores. A class that is too rare to be judged may be a typo.
+    """
+    counts = y.sum(dim=0)
+    errors = ALLOWANCE / counts.sqrt()
+    return torch.where(counts >= FEWEST_UNITS, errors - errors.min(), 0.0)
 
 
 def evened(scores: torch.Tensor, y: torch.Tensor) -> torch.Tensor:
