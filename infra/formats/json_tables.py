@@ -17,6 +17,9 @@ SUFFIXES = (".json", ".jsonl")
 
 MOST_COLUMNS = 200
 
+FEW_SECTIONS = 3
+"""A mapping with so few keys, such as train and test, holds further mappings. One with more holds records."""
+
 Record = dict[str, str]
 
 
@@ -49,8 +52,9 @@ def _records(value: Any, key: str = "key") -> Iterator[Record]:
     if not isinstance(value, dict):
         yield from (dict(_cells(item)) for item in (value if isinstance(value, list) else [value]))
         return
+    most = MOST_COLUMNS if len(value) > FEW_SECTIONS else len(value)
     for name, inner in value.items():
-        is_record = isinstance(inner, dict) and len(inner) <= len(value) and not _has_only_collections(inner)
+        is_record = isinstance(inner, dict) and len(inner) <= most and not _has_only_collections(inner)
         for record in [dict(_cells(inner))] if is_record else _records(inner, f"sub{key}"):
             yield {key: name} | record
 
@@ -69,5 +73,7 @@ def _cells(value: Any, name: str = "") -> Iterator[tuple[str, str]]:
             yield from _cells(inner, f"value{number}")
     elif isinstance(value, list) and len(value) == 1:
         yield from _cells(value[0], name)
-    elif value not in (None, []):
+    elif isinstance(value, list) and all(isinstance(item, str) for item in value):
+        yield name, " and ".join(sorted(value))
+    elif value is not None:
         yield name or "value", value if isinstance(value, str) else json.dumps(value, ensure_ascii=False)

@@ -11,12 +11,11 @@ from quorate.orchestrator.discovery.reading import ROLES
 from quorate.orchestrator.discovery.tables import JOINED_NAME
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.validation_errors import suggestion
-from quorate.workers.data.field_roles import selection
+from quorate.workers.data.field_roles import SELECTIONS, selection
 from quorate.workers.data.field_values import table_of
 from quorate.workers.data.neighbours import NeighbourRule
 from quorate.workers.data.part_names import parts_of
 from quorate.workers.data.table_columns import plain
-from quorate.workers.data.train_test_split import PARTS
 
 NEIGHBOURS = "neighbours:"
 
@@ -87,16 +86,19 @@ class ChosenFields:
             name = join.matches or ""
 
     def _chosen(self, role: str, text: str) -> Chosen:
-        name = selection(text)[0] if role in PARTS else text
-        fields = [found] if (found := self._field(name)) else [self._known(own) for own in name.split("+")]
+        name = selection(text)[0] if role in SELECTIONS else text
+        fields = [found] if (found := self._field(name, role)) else [self._known(own) for own in name.split("+")]
         chosen = Chosen(role, fields, text.removeprefix(name))
         if empty := next((field for field in fields if not field.counts), None):
             raise DataError(f"no image has the field {empty.name}", hint=f"one of them is {self._files.tree.images[0]}")
-        if role in PARTS and not chosen.values and len(fields[0].counts) > 1:
+        if role in SELECTIONS and not chosen.values and len(fields[0].counts) > 1:
             example = Option(roles={role: (f"{name}={max(fields[0].counts)}",)})
             raise ConfigError(
-                f"--role {role}={name} needs the values of that part", hint=f"write {example}, for example"
+                f"--role {role}={name} needs some values of that field", hint=f"write {example}, for example"
             )
+        values = {value.removesuffix(".0") for field in chosen.columns for value in field.counts}
+        if role == "class" and len(chosen.columns) > 1 and {"-1"} < values <= {"-1", "0", "1"}:
+            raise DataError(f"{name}: -1 may mean no, or uncertain", hint="choose one column, or write only 0 and 1")
         return chosen
 
     def _check_split(self) -> None:
@@ -107,7 +109,7 @@ class ChosenFields:
             message = f"{name} has no value such as train and test, but {', '.join(sorted(values)[:4])}"
             raise DataError(message, hint=f"name the test images instead, as in {example}")
 
-    def _field(self, name: str) -> Field | None:
+    def _field(self, name: str, role: str = "") -> Field | None:
         files = self._files
         try:
             if found := files.paths.named(name):
@@ -117,7 +119,9 @@ class ChosenFields:
         columns, table = self._called(name, files.columns), name.partition(":")[0]
         if not columns and JOINED_NAME.fullmatch(table) and "+" not in table:
             columns = self._called(name, files.joined.of_pattern(table))
-        of_classes = {field.table for own in self.of("class") for field in own.columns}
+        taken = [field for own in self.of("class") for field in own.columns]
+        of_classes = {field.table for field in taken}
+        columns = [field for field in columns if role != "class" or field not in taken] or columns
         return min(columns, key=lambda field: field.table not in of_classes, default=None)
 
     def _called(self, name: str, columns: Sequence[ColumnField]) -> list[ColumnField]:
@@ -128,6 +132,8 @@ class ChosenFields:
         if found := self._field(name):
             return found
         hint = suggestion(name, [own.name for own in self._files.fields])
+        for problem in [*self._files.joined.problems, *self._files.tables.problems][:1]:
+            hint += f"; a table is not used: {problem}"
         raise ConfigError(f"there is no field {name!r}", hint=hint)
 
 

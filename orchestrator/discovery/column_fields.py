@@ -77,7 +77,7 @@ def _of_family(family: Family, search: TableSearch) -> Iterator[ColumnField]:
         table, encoding = below(family.file, search.tree.root), search.choices.encoding
         rule = TableRule(table=table, image=(key(first.path),), column=key(place), encoding=encoding)
         shown = name if first.has_header else f"column{name}"
-        join = Join(key=(key(first.path),), header=first.has_header, encoding=encoding)
+        join = Join(key=(*first.folders, key(first.path)), header=first.has_header, encoding=encoding)
         field = ColumnField(
             shown,
             values,
@@ -88,5 +88,5 @@ def _of_family(family: Family, search: TableSearch) -> Iterator[ColumnField]:
             join,
             family,
         )
-        has_rule = first.has_header and not family.skipped
+        has_rule = first.has_header and not (family.skipped or first.folders)
         yield replace(field, rule=rule if has_rule else None, is_filled=all(cells.values()))

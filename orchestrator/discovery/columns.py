@@ -119,6 +119,7 @@ class Columns:
         columns |= {r: None for r in ROLE_NAMES if r not in names and get_close_matches(r, unused, cutoff=0.8)}
         is_one_hot = bool(self.flags) and all(sum(row) == 1 for row in zip(*self.flags.values(), strict=True))
         found = {"columns": columns, "label_columns": list(self.flags), "one_hot": is_one_hot}
+        found["folder_columns"] = list(self.sheet.folders)
         if "split" in self.roles:
             found["complete_split"] = set(map(part_named, self.sheet.values(self.roles["split"]))) != set(PARTS)
         header = {} if self.sheet.has_header else {"header": False}

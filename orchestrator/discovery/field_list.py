@@ -16,6 +16,7 @@ from quorate.orchestrator.formatting import counted, listed, plain
 from quorate.schemas.validation_errors import shorten
 from quorate.workers.data.images import Images
 from quorate.workers.data.neighbours import has_numbers, has_times
+from quorate.workers.data.part_names import parts_within
 
 WIDTH, LONGEST_VALUE, LONGEST_NAME = 80, 24, 24
 """Characters of a line, of a value in it, and of the first column."""
@@ -101,12 +102,24 @@ def list_of(rows: Sequence[Row], files: Files, *, are_numbered: bool = False) ->
         yield start + row.description(WIDTH - len(start))
         if row.rare:
             yield f"      rare: {listed(row.rare, MOST_VALUES)}"
-    yield "  also name:2..3, name:chars1..4, FIELD+FIELD, and --role test=FIELD=VALUE"
+    yield "  also name:2..3, name:chars1..4, FIELD+FIELD and more: see quorate init --help"
 
 
 def class_answers(fields: Sequence[Field]) -> list[Answer]:
     """The options that make the first of these fields the classes."""
-    return [(Option(roles={"class": (own.name,)}), _first(_examples(own), 4)) for own in fields[:MOST_ANSWERS]]
+    return [
+        (Option(roles={"class": _with_other_parts(own, fields)}), _first(_examples(own), 4))
+        for own in fields[:MOST_ANSWERS]
+    ]
+
+
+def _with_other_parts(field: Field, fields: Sequence[Field]) -> tuple[str, ...]:
+    """A column of the table for one part of the split, and its namesakes in the tables for other parts."""
+    if not (isinstance(field, ColumnField) and parts_within(field.table.name)):
+        return (field.name,)
+    others = [own for own in fields if isinstance(own, ColumnField) and own.title == field.title]
+    others = [own for own in others if parts_within(own.table.name) - parts_within(field.table.name)]
+    return (field.name, *(own.name for own in others))
 
 
 def values_of(fields: Sequence[Field], images: Images, files: Files) -> list[list[str]]:

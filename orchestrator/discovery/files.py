@@ -25,6 +25,9 @@ from quorate.workers.data.path_patterns import has_fields
 MOST_SIDE_TABLES = 20
 """Tables in and beside the folder whose columns are fields, even if they have no labels."""
 
+ANY_SIZE, SIZE_PER_IMAGE = 500_000, 500
+"""Bytes. A larger file is probably a log, so a join is looked for only if the user names it."""
+
 MOST_JOINED = 30
 """Further tables, lists and JSON files for which a join is looked for."""
 
@@ -86,14 +89,15 @@ class Files:
     @cached_property
     def joined(self) -> JoinedFields:
         """Knows how each table is joined to the images. Raises DataError."""
-        return JoinedFields(self.tree, self.paths, self._direct_columns, self.choices.encoding)
+        return JoinedFields(self.tree, self.paths, self._direct_columns, self.choices)
 
     @cached_property
     def columns(self) -> list[ColumnField]:
         """The columns of all tables that can be joined to the images. Raises DataError."""
         direct = self._direct_columns
         known = {field.table for field in direct} | {own.sheet.file for f in self.families for own, _ in f.members}
-        others = [file for file in self._all_tables if file not in known]
+        largest = ANY_SIZE + SIZE_PER_IMAGE * len(self.tree.images)
+        others = [file for file in self._all_tables if file not in known and file.stat().st_size <= largest]
         alike = {shape(str(file)): file for file in reversed(others)}.values()
         others.sort(key=lambda file: file not in alike)
         return with_clear_names([*direct, *self.joined.fields(others[:MOST_JOINED])], self.tree.root)

@@ -4,6 +4,7 @@ import re
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
+from dataclasses import replace
 from functools import cached_property
 from pathlib import Path
 from typing import Literal, NamedTuple
@@ -11,12 +12,13 @@ from typing import Literal, NamedTuple
 from quorate.infra.formats import json_tables
 from quorate.infra.formats.tables import ALL_SEPARATORS, SEPARATORS, open_table
 from quorate.orchestrator.discovery.fields import Field
-from quorate.orchestrator.discovery.sheets import Sheet, shape
+from quorate.orchestrator.discovery.sheets import Sheet, lists_folders, shape
 from quorate.orchestrator.discovery.side_tables import sample
 from quorate.schemas.errors import DataError
 from quorate.workers.data.image_index import ImageIndex, shared_folders
 from quorate.workers.data.joined_tables import Join, key_of, numbered
 from quorate.workers.data.name_words import stem
+from quorate.workers.data.table_columns import plain
 
 MOST_KEYS = 12
 """The first columns of a table are tried as its key."""
@@ -24,6 +26,10 @@ MOST_KEYS = 12
 SOME, NEARLY_ALL = 0.3, 0.9
 """A table must name some of a field's values. Plain numbers may match by chance, so they must be nearly the same."""
 
+MOSTLY = 0.8
+"""With this share of different cells, a column has one row for each key, apart from slips."""
+
+INDEX_NAME = re.compile(r"|unnamed: ?0|index|row", re.IGNORECASE)
 ID_NAME = re.compile(r"id\b|patient|subject|case|image|img|file|class|label|code", re.IGNORECASE)
 """The name of a column whose numbers are meant as keys."""
 
@@ -52,9 +58,10 @@ class _Found(NamedTuple):
 
 
 class JoinSearch:
-    """The ways to join one file. Raises DataError if it is no table."""
+    """The ways to join one file. key: the column that the user has named. Raises DataError if it is no table."""
 
-    def __init__(self, file: Path, encoding: str | None) -> None:
+    def __init__(self, file: Path, encoding: str | None, key: str | None = None) -> None:
+        self._key = key
         self._encoding, self._is_json = encoding, file.suffix.lower() in json_tables.SUFFIXES
         self._sheets = [_sheet(file, encoding, SEPARATORS)]
         if file.suffix.lower() in (".txt", ".lst") or len(self._sheets[0].header) == 1:
@@ -70,14 +77,16 @@ class JoinSearch:
         """The join by a column that names images."""
         return _best(found for sheet, column in self._columns() for found in self._by_name(sheet, column, index))
 
-    def to_fields(self, targets: Sequence[Target]) -> Join | None:
-        """The join by a column with the values of a field."""
+    def to_fields(self, targets: Sequence[Target], *, may_be_part: bool) -> Join | None:
+        """The join by a column with the values of a field. may_be_part: it may have only a few, as for the test."""
         columns = ((sheet, column) for sheet, column in self._columns() if _is_even(sheet))
-        return _best(found for sheet, column in columns for found in self._by_value(sheet, column, targets))
+        return _best(own for sheet, column in columns for own in self._by_value(sheet, column, targets, may_be_part))
 
     def by_row_numbers(self, fields: Mapping[str, set[str]]) -> Join | None:
         """The join of a table that has a row for each of the numbers of a field. fields: the keys of each."""
         sheet, starts = self._sheets[0], list[Literal[0, 1]]([0, 1])
+        if self._key or (len(sheet.rows) > 1 and _only_counts_rows(sheet, 0)):
+            return None  # its rows have ids of their own
         is_title = len(sheet.rows) > 1 and all(cell not in sheet.values(i)[1:] for i, cell in enumerate(sheet.rows[0]))
         has_repeats = len(set(map(tuple, sheet.rows))) < len(sheet.rows)
         headers = [True] if self._is_json else [False, *([True] if is_title and has_repeats else [])]
@@ -90,7 +99,12 @@ class JoinSearch:
 
     def _columns(self) -> Iterator[tuple[Sheet, int]]:
         sheets = (sheet for sheet in self._sheets if len(sheet.rows) > 1)
-        return ((sheet, column) for sheet in sheets for column in range(min(MOST_KEYS, len(sheet.header))))
+        for sheet in sheets:
+            titles = list(map(plain, sheet.rows[0]))
+            if self._key and plain(self._key) in titles:
+                yield sheet, titles.index(plain(self._key))
+            else:
+                yield from ((sheet, i) for i in range(min(MOST_KEYS, len(titles))) if not _only_counts_rows(sheet, i))
 
     def _by_name(self, sheet: Sheet, column: int, index: ImageIndex) -> Iterator[_Found]:
         cells = sample(sheet.values(column))
@@ -98,24 +112,40 @@ class JoinSearch:
         are_numbers = all(map(str.isdecimal, named.values()))
         if len(named) < max(2, (NEARLY_ALL * (len(cells) - 1) if are_numbers else len(cells) / 50)):
             return
+        if lists_folders(replace(sheet, rows=sheet.rows[1:], path=column), index):
+            return
         folders = sum(shared_folders(cell.split("/")[:-1], path) for path, cell in named.items())
         score = (not are_numbers, len(named), folders, len(sheet.header) > 1)
         yield _Found(score, self._join(sheet, column, None, is_known=bool(index.named(cells[0]))))
 
-    def _by_value(self, sheet: Sheet, column: int, targets: Sequence[Target]) -> Iterator[_Found]:
+    def _by_value(self, sheet: Sheet, column: int, targets: Sequence[Target], may_be_part: bool) -> Iterator[_Found]:
         cells = sheet.values(column)
         keys = set(map(key_of, set(cells))) - {""}
-        for target in targets:
-            hits = [key for key in target.some if key in keys]
-            if len(set(hits)) < 2 or len(hits) < SOME * len(target.some):
-                continue
+        is_unique = len(keys) >= MOSTLY * len(cells)
+        for target in (target for target in targets if len(keys.intersection(target.some)) > 1):
             join = self._join(sheet, column, target.name, is_known=key_of(cells[0]) in target.keys)
-            likeness = len(keys & target.keys) / (len(keys | target.keys) - join.header)
-            is_named = join.header and ID_NAME.search(cells[0]) and len(keys) == len(cells)
-            is_chance = "".join(hits).isdecimal() and likeness < (SOME if is_named else NEARLY_ALL)
-            if not is_chance and ((said := _determined(sheet, column)) or len(keys) == len(cells)):
+            shared = keys & target.keys
+            likeness = len(shared) / max(1, len(keys | target.keys) - join.header)
+            are_words, is_named = not "".join(shared).isdecimal(), bool(join.header and ID_NAME.search(cells[0]))
+            is_part = (may_be_part or are_words) and is_unique and len(shared) >= NEARLY_ALL * (len(keys) - join.header)
+            share = sum(key in keys for key in target.some) / len(target.some)
+            fits = share >= SOME and (are_words or likeness >= (SOME if is_named and is_unique else NEARLY_ALL))
+            above = None if is_unique or not fits else _folder_above(sheet, column, target, targets)
+            if above:
+                title = (sheet.rows[0] if join.header else sheet.header)[above[0]]
+                join = join.model_copy(update={"key": (title, *join.key), "matches": f"{above[1]}+{target.name}"})
+            said = _determined(sheet, column)
+            if is_part or (fits and (said or is_unique or above)):
                 is_namesake = target.name.endswith(f":{join.key[0]}")
-                yield _Found((round(likeness, 1), min(said, 2), is_namesake, len(hits)), join)
+                score = (
+                    is_unique or bool(above),
+                    is_named or are_words,
+                    round(likeness, 1),
+                    min(said, 2),
+                    is_namesake,
+                    share,
+                )
+                yield _Found(score, join)
 
     def _join(self, sheet: Sheet, column: int, matches: str | None, *, is_known: bool) -> Join:
         """is_known: the first row has the key of an image. If not, that image may only be missing."""
@@ -132,7 +162,26 @@ def _sheet(file: Path, encoding: str | None, separators: Sequence[str]) -> Sheet
     below = [cells for _, cells in table.rows(table.top)] if table.top > 1 else rows
     if separators == SEPARATORS and len(set(map(len, below))) == 1 and len(below) > len(rows) / 2:
         rows = below
+    if separators == [" "] and min(map(len, rows), default=0) == 2:
+        rows = [[cells[0], " ".join(cells[1:])] for cells in rows]
     return Sheet(file, numbered(max(map(len, rows), default=0)), rows)
+
+
+def _folder_above(sheet: Sheet, key: int, target: Target, targets: Sequence[Target]) -> tuple[int, str] | None:
+    """For ids that begin anew at each owner: the column that tells their rows apart, and its level of folders."""
+    for column in range(min(MOST_KEYS, len(sheet.header))):
+        names = set(map(key_of, set(sheet.values(column)[1:])))
+        pairs = set(zip(sheet.values(column), sheet.values(key), strict=True))
+        for folder in targets if len(pairs) == len(sheet.rows) else ():
+            if re.fullmatch(r"folder\d+", folder.name) and folder is not target and names <= folder.keys:
+                return column, folder.name
+    return None
+
+
+def _only_counts_rows(sheet: Sheet, column: int) -> bool:
+    """Whether a column is the index that pandas writes, beside a real id."""
+    title, first = sheet.values(column)[:2]
+    return bool(INDEX_NAME.fullmatch(title)) and first.isdecimal() and len(sheet.header) > 2
 
 
 def _is_even(sheet: Sheet) -> bool:

@@ -4,11 +4,13 @@ import re
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from functools import cached_property, partial
+from itertools import islice
 from pathlib import Path
 from posixpath import basename, dirname
 
 from quorate.orchestrator.discovery.fields import ColumnField, PathFields, below
 from quorate.orchestrator.discovery.join_search import MOST_KEYS, JoinSearch, Target
+from quorate.orchestrator.discovery.reading import Choices
 from quorate.orchestrator.discovery.side_tables import sample
 from quorate.orchestrator.discovery.table_patterns import split_patterns
 from quorate.schemas.errors import DataError
@@ -21,6 +23,9 @@ from quorate.workers.data.part_names import part_named, parts_of, parts_within
 from quorate.workers.data.path_fields import PathValues
 from quorate.workers.data.table_columns import column_indices, plain
 
+FIRST_TABLES = 6
+"""The tables of a pattern that show how all are joined."""
+
 MOST_COLUMNS = 60
 """The columns of such a table that become fields."""
 
@@ -28,11 +33,16 @@ STARTS_WITH_PART = re.compile(r"(.*/)?\{split\}[^/]*(\.\w+)")
 
 
 class JoinedFields:
-    """Joins further tables to the images of a tree. known: the columns of the tables that name the images."""
+    """Joins further tables to the images of a tree. known: the columns of the tables that name the images.
 
-    def __init__(self, tree: FileTree, paths: PathFields, known: Sequence[ColumnField], encoding: str | None) -> None:
-        self._tree, self._paths, self._encoding = tree, paths, encoding
+    problems: why tables that fit the images cannot be read.
+    """
+
+    def __init__(self, tree: FileTree, paths: PathFields, known: Sequence[ColumnField], choices: Choices) -> None:
+        self._tree, self._paths = tree, paths
+        self._search = partial(JoinSearch, encoding=choices.encoding, key=choices.columns.get("path"))
         self._index = ImageIndex(tree.root, {path: {} for path in tree.images})
+        self.problems: list[DataError] = []
         self._known = list(known)
         self.joins = {below(field.table, tree.root): field.join for field in known}
         self.values = FieldValues(self._index, self.joins)
@@ -42,7 +52,7 @@ class JoinedFields:
         searches, found = {}, list[ColumnField]()
         for file in files:
             with suppress(DataError):
-                searches[below(file, self._tree.root)] = JoinSearch(file, self._encoding)
+                searches[below(file, self._tree.root)] = self._search(file)
         for table, search in searches.items():
             found += self._of_table(table, search.to_images(self._index))
         for _ in range(2):  # a table may refer to another one
@@ -55,7 +65,8 @@ class JoinedFields:
         """The fields of the tables that a user names: first that of their names. Raises DataError."""
         if pattern not in self.joins:
             files = matching_files(self._tree.root / pattern, reads_json=True)
-            if not (join := next(filter(None, map(self._join_of, files)), None)):
+            joins = filter(None, map(self._join_of, islice(files, FIRST_TABLES)))
+            if not (join := min(joins, key=lambda own: own.header, default=None)):  # one list may begin with a remark
                 raise DataError(f"{pattern} names none of the images", hint=f"one of them is {self._tree.images[0]}")
             self.joins[pattern] = join
         return [self._field(pattern, ""), *self._columns(pattern)]
@@ -63,20 +74,24 @@ class JoinedFields:
     def _join_of(self, file: Path) -> Join | None:
         if (table := below(file, self._tree.root)) in self.joins:
             return self.joins[table]
-        search = JoinSearch(file, self._encoding)
-        return search.to_images(self._index) or self._to_fields(table, search, self._known)
+        search = self._search(file)
+        return search.to_images(self._index) or self._to_fields(table, search, self._known, is_named=True)
 
     @cached_property
     def _in_paths(self) -> list[Target]:
         some = PathValues(sample(self._tree.images))
         return [Target(str(own), some.at(own), partial(self._paths.values.at, own)) for own in self._paths.places()]
 
-    def _to_fields(self, table: str, search: JoinSearch, columns: Sequence[ColumnField]) -> Join | None:
+    def _to_fields(
+        self, table: str, search: JoinSearch, columns: Sequence[ColumnField], *, is_named: bool = False
+    ) -> Join | None:
         targets = [Target.of(field) for field in columns if field.column and len(field.counts) > 1][: 3 * MOST_KEYS]
         numbers = {own.name: own.keys for own in targets if "".join(own.some).isdecimal()}
         if search.is_list and not parts_within(basename(table)) and (join := search.by_row_numbers(numbers)):
             return join  # the names of numbered classes
-        join = search.to_fields([*targets, *self._in_paths])
+        join = search.to_fields(
+            [*targets, *self._in_paths], may_be_part=is_named or bool(parts_within(basename(table)))
+        )
         return join or search.by_row_numbers(numbers | self._numbers_beside(table))
 
     def _numbers_beside(self, table: str) -> dict[str, set[str]]:
@@ -95,8 +110,10 @@ class JoinedFields:
         """Its columns; a plain list is a field itself."""
         if join:
             self.joins[table] = join
-            with suppress(DataError):
+            try:
                 return self._columns(table) or [self._field(table, "")]
+            except DataError as e:
+                self.problems.append(e)
         return []
 
     def _of_splits(self, single: Sequence[ColumnField]) -> Iterator[ColumnField]:
@@ -108,7 +125,7 @@ class JoinedFields:
         for pattern in dict.fromkeys([*patterns, *wide]):
             with suppress(DataError):
                 files = matching_files(self._tree.root / pattern, reads_json=True)
-                if not {"train"} < {part_named(fields["split"]) for fields in files.values()}:
+                if not {"train"} < {part_named(fields.get("split", "")) for fields in files.values()}:
                     continue
                 whole, *columns = self.of_pattern(pattern)
                 is_needless = pattern in wide and whole.counts.total() <= most

@@ -10,6 +10,7 @@ from typing import Any, Self
 from quorate.infra.formats.text_encoding import text_encoding
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.validation_errors import suggestion
+from quorate.workers.data.field_roles import SELECTIONS
 from quorate.workers.data.layouts import check_layout
 from quorate.workers.data.path_patterns import Exclusions
 from quorate.workers.data.table_columns import COLUMNS, TARGETS
@@ -18,8 +19,8 @@ from quorate.workers.data.train_test_split import PARTS
 COLUMN_OF = {"class": "label", "owner": "client", "group": "group", "split": "split", "domain": "domain"}
 """The roles that a field can have, each with its name among the columns of a table."""
 
-ROLES = (*COLUMN_OF, *PARTS)
-"""A part of the split is a role for some values of a field: `test=fold=1`."""
+ROLES = (*COLUMN_OF, *SELECTIONS)
+"""The last ones are for some values of a field: `test=fold=1`."""
 
 RoleNames = Mapping[str, str | Sequence[str] | None]
 """The field of each role, as users give it. A role may have several; None or an empty text means none."""
@@ -117,7 +118,9 @@ def _checked_roles(roles: RoleNames, columns: Mapping[str, str | None]) -> dict[
     for role, names in roles.items():
         if role not in ROLES:
             raise ConfigError(f"there is no role {role!r}", hint=f"the roles are {', '.join(ROLES)}")
-        if twice := columns.keys() & (TARGETS if role == "class" else [COLUMN_OF.get(role, "split")]):
+        if twice := columns.keys() & (
+            TARGETS if role == "class" else [COLUMN_OF.get(role, "split" if role in PARTS else "")]
+        ):
             raise ConfigError(f"the role {role} and the column {min(twice)} say the same", hint="give only one of them")
         found[role] = tuple(filter(None, [names] if isinstance(names, str) else names or ()))
         if role in PARTS and (roles.get("split") or not found[role]):

@@ -17,6 +17,7 @@ from quorate.orchestrator.discovery.layout_roles import widened, without_roles
 from quorate.orchestrator.discovery.reading import COLUMN_OF, Reading
 from quorate.orchestrator.discovery.tables import Family
 from quorate.schemas.errors import DataError
+from quorate.workers.data.field_roles import SELECTIONS
 from quorate.workers.data.image_texts import FLAGS
 from quorate.workers.data.layouts import match_layout
 from quorate.workers.data.part_names import part_named
@@ -34,7 +35,7 @@ class Roles:
         self._files, self._chosen = files, ChosenFields(files)
         if not (files.choices.names_split or self.table_of_classes):
             self._chosen.add_split_of_classes()
-        given = {"split" if role in PARTS else role for role in files.choices.roles}
+        given = {"split" if role in PARTS else role for role in files.choices.roles if role != "skip"}
         self._given = {*given, *(["domain"] if "owner" in given else [])}  # else the old owners remain as domains
         self._not_in_paths = self._given if has_owners else self._given | {"owner"}
 
@@ -59,6 +60,7 @@ class Roles:
         """The reading in which other fields give the classes. layout, family: the preselected ones, for other roles."""
         chosen = (self._family_of(own) for own in self._chosen.all if own.role != "group")
         family = next(filter(None, chosen), None) or (family if len(self._chosen.of("class")) < 2 else None)
+        family = None if family and family.has_labels_with_spaces else family
         tree, layout = self._files.tree, self._layout(layout)
         reading = reading_of(tree, layout)
         if classes := self._chosen.values("class"):
@@ -72,7 +74,7 @@ class Roles:
             columns = {role: name for role, name in table.get("columns", {}).items() if role not in TARGETS}
             kept = {
                 key: table[key]
-                for key in ("file", "skip_tables", "header", "complete_split", "encoding")
+                for key in ("file", "skip_tables", "folder_columns", "header", "complete_split", "encoding")
                 if key in table
             }
             params = {**kept, **reading.params, "columns": {**columns, "label": None}}
@@ -82,9 +84,11 @@ class Roles:
     def _family_of(self, chosen: Chosen) -> Family | None:
         """The table whose `columns` can give this role, if there is one."""
         columns, rivals = chosen.columns, self._chosen.of(chosen.role)
-        if len(rivals) > 1 or chosen.role in PARTS or len(columns) < len(chosen.fields):
+        if len(rivals) > 1 or chosen.role in SELECTIONS or len(columns) < len(chosen.fields):
             return None
         if not (family := columns[0].family) or any(field.table != family.file for field in columns):
+            return None
+        if family.has_labels_with_spaces:
             return None
         values = {value for field in columns for value in field.counts}
         if len(columns) > 1:
@@ -105,9 +109,15 @@ class Roles:
         members = [(Columns(own.whole, chosen, classes), fields) for own, fields in family.members]
         reading = self._files.tables.reading(family.file, members, family.skipped)
         file = without_roles(str(family.file), {"split"} if self._files.choices.roles.get("split") == () else ())
-        if "{owner}" in file and "owner" in self._not_in_paths:  # the field still tells whose images a table means
+        if "{owner}" in file and not self._keeps_owners(family):  # the field still tells whose images a table means
             file, reading = file.replace("{owner}", "{domain}"), replace(reading, are_domains_owners=False)
         return reading.changed({"file": Path(file)})
+
+    def _keeps_owners(self, family: Family) -> bool:
+        """Whether the names of some tables remain the owners. They do not if such folders have another role now."""
+        names = {fields["owner"] for _, fields in family.members}
+        chosen = (field for own in self._chosen.all if own.role != "skip" for field in own.fields)
+        return "owner" not in self._not_in_paths and not any(names <= field.counts.keys() for field in chosen)
 
     def _layout(self, layout: Sequence[str]) -> list[str]:
         """The layout without the roles that other fields have now. Raises DataError if that leaves no classes."""
@@ -134,7 +144,7 @@ class Roles:
         fields = [
             field
             for own in self._chosen.all
-            if not own.columns
+            if not own.columns and own.role != "skip"
             for field in own.fields
             if own.role != "group" or len(own.fields) == 1
         ]

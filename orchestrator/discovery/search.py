@@ -213,7 +213,7 @@ def _without_classes(files: Files) -> DataError:
     candidates = [field for field in class_candidates(files.fields) if not _names_groups(field, tree)]
     if words := [own for own in candidates if isinstance(own, ColumnField) or not any(map(DIGIT.search, own.counts))]:
         return Question(f"{tree.root}: which field has the classes?", [*class_answers(words), *_as_layout(words[0])])
-    if other := other_source(tree.root / path for path in tree.others):
+    if other := next(iter(files.joined.problems), None) or other_source(tree.root / path for path in tree.others):
         return DataError(f"no classes were found, and {other.message}", hint=other.hint)
     folders = {(tree.root / path).parent for path in tree.images}
     if len(folders) == 1 and tree.root not in folders:

@@ -1,16 +1,18 @@
 """Opens a table of which nothing is known, and finds the column that names the images."""
 
 import re
-from collections.abc import Sequence
+from collections import Counter
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 from itertools import dropwhile, islice, takewhile
 from pathlib import Path
+from posixpath import dirname
 
 from quorate.infra.formats.tables import WITH_SPACES, Fit, Table, open_table
 from quorate.schemas.errors import DataError
 from quorate.schemas.validation_errors import shorten, suggestion
 from quorate.workers.data.image_index import ImageIndex
-from quorate.workers.data.name_words import stem
+from quorate.workers.data.name_words import stem, words
 from quorate.workers.data.table_columns import column_indices, plain
 
 PATH_NAMES = (re.compile("path|file|image|img|photo|picture"), re.compile("name|id"))
@@ -30,6 +32,7 @@ class Sheet:
     """A whole table. header: the columns' names, or their numbers. path: the index of the column with the images.
 
     rival: another column that fits just as well, but names other images.
+    folders: the columns that tell images with one name apart. The column `path` then has their whole paths.
     """
 
     file: Path
@@ -38,6 +41,7 @@ class Sheet:
     path: int = 0
     has_header: bool = True
     rival: int | None = None
+    folders: tuple[str, ...] = ()
 
     def values(self, column: int) -> list[str]:
         """The cells of a column."""
@@ -82,7 +86,38 @@ def read_sheet(file: Path, index: ImageIndex, encoding: str | None, path: str | 
     best = max(scores, key=scores.__getitem__)
     equals = (i for i in columns if i != best and scores[i] == scores[best])
     rival = next((i for i in equals if _images(sheet, i, index) != _images(sheet, best, index)), None)
-    return replace(sheet, path=best, rival=rival) if scores[best][0] else None
+    sheet = replace(sheet, path=best, rival=rival)
+    return _with_folders(sheet, index) if scores[best][0] and not lists_folders(sheet, index) else None
+
+
+def lists_folders(sheet: Sheet, index: ImageIndex) -> bool:
+    """Whether each row is a folder of several images. Its numbers, such as ages, then name images only by chance."""
+    if not "".join(sheet.values(sheet.path)).isdecimal() or 2 * len(sheet.rows) > len(index.images):
+        return False
+    folders = {words(name) for folder in set(map(dirname, index.images)) for name in folder.split("/")}
+    return any(
+        len(folders & set(map(words, sheet.values(i)))) > 0.7 * len(sheet.rows) for i in range(len(sheet.header))
+    )
+
+
+def _with_folders(sheet: Sheet, index: ImageIndex) -> Sheet:
+    """If rows repeat a name that several folders have, other cells may name the folder: `train`, or a class."""
+    counts = Counter(sheet.values(sheet.path))
+    rows = [row for row in sheet.rows if len(row) >= len(sheet.header) and counts[row[sheet.path]] > 1]
+    rows = [row for row in rows[:: len(rows) // SAMPLE + 1] if len(index.named(row[sheet.path])) > 1]
+
+    def path_of(row: Sequence[str], columns: Sequence[int]) -> str:
+        return index.completed(row[sheet.path], [row[i] for i in columns if i < len(row)])
+
+    def is_mostly(found: Iterable[object]) -> bool:
+        return sum(map(bool, found)) >= 0.9 * len(rows) > 0
+
+    named = [i for i, name in enumerate(sheet.header) if name and i != sheet.path]
+    columns = [i for i in named if is_mostly(index.named(path_of(row, [i])) for row in rows)]
+    if not (columns and is_mostly(path_of(row, columns) in index.images for row in rows)):
+        return sheet
+    whole = [[path_of(row, columns) if i == sheet.path else cell for i, cell in enumerate(row)] for row in sheet.rows]
+    return replace(sheet, rows=whole, folders=tuple(sheet.header[i] for i in columns))
 
 
 def _with_late_top(file: Path, encoding: str | None, fit: Fit) -> Table:
@@ -120,7 +155,7 @@ def _is_as_wide(cells: Sequence[str], row: Sequence[str]) -> bool:
 def _path_score(sheet: Sheet, column: int, index: ImageIndex) -> tuple[float, bool, list[bool]]:
     """The share of cells that name another image each; whether they are more than numbers; how well the name fits."""
     images, cells = _images(sheet, column, index), sheet.values(column)[:SAMPLE]
-    fits = [bool(words.search(plain(sheet.header[column]))) for words in PATH_NAMES]
+    fits = [bool(name.search(plain(sheet.header[column]))) for name in PATH_NAMES]
     share, has_names = len(set(images) - {""}) / len(images), not "".join(cells).isdecimal()
     return round(share, 1) or (share if has_names else 0), has_names, fits
 

@@ -27,7 +27,8 @@ def joined_columns(
     if not (sheet and columns and (join := next(_joins(sheet, sample(paths)), None))):
         return
     key, index = join
-    if only_named and all(sheet.values(i)[0].isdecimal() for i in key):  # any column of numbers fits `1.png`
+    are_numbers = all(sheet.values(i)[0].isdecimal() for i in key)
+    if are_numbers and (only_named or len(key) == 1):  # any column of numbers fits `1.png`
         return
     table, image = Path(os.path.relpath(file, root)).as_posix(), tuple(sheet.header[i] for i in key)
     rows = list(map(index.rows, paths))

@@ -116,7 +116,8 @@ def _unused_labels(decision: Decision) -> Iterator[str]:
     values, labels = values_of(columns, images, files), images.labels.tolist()
     agreeing = [field for field, own in zip(columns, values, strict=True) if _agrees(own, labels)]
     if not agreeing:
-        columns = [field for field, own in zip(columns, values, strict=True) if 2 * own.count("") <= len(own)]
+        titles = {field.title for field, own in zip(columns, values, strict=True) if 2 * own.count("") <= len(own)}
+        columns = [field for field in columns if field.title in titles]
         if answers := class_answers(columns):
             yield f"the classes come from the paths, but a table may have them; if so, add {either(answers)}"
 

@@ -47,7 +47,8 @@ def rows_of(columns: Columns, fields: Fields, index: ImageIndex) -> Iterator[Row
     rows = zip(cells, columns.labels or [""] * len(cells), _matches(sheet, fields, index), strict=True)
     for cell, label, (path, is_unique, rival) in rows:
         if path:
-            yield Row(path, label, str(paths.find(cell)) == root + path.replace("/", os.sep), is_unique, rival)
+            is_exact = not sheet.folders and str(paths.find(cell)) == root + path.replace("/", os.sep)
+            yield Row(path, label, is_exact, is_unique, rival)
 
 
 def images_of(columns: Columns, fields: Fields, index: ImageIndex) -> list[str]:

@@ -47,6 +47,16 @@ class Family(NamedTuple):
     members: Sequence[tuple[Columns, Fields]]
     skipped: Sequence[str] = ()
 
+    @property
+    def has_labels_with_spaces(self) -> bool:
+        """Whether some lines of `path label` have further words."""
+        sheets = (columns.whole for columns, _ in self.members if not columns.whole.has_header)
+        return any(
+            min(map(len, sheet.rows)) == 2 < max(map(len, sheet.rows))
+            for sheet in sheets
+            if sheet.file.suffix != ".csv"
+        )
+
 
 class TableSearch:
     """Finds the tables that name the images of a tree. problems: why files could not be read as tables."""
@@ -179,6 +189,7 @@ def _common_params(tables: Sequence[Columns]) -> dict[str, Any]:
     params = tables[0].params(by_number=any(other.get("columns") != own[0].get("columns") for other in own))
     if "label_columns" in params:
         params["label_columns"] = list(dict.fromkeys(name for columns in tables for name in columns.flags))
+    params |= {key: value for other in own for key, value in other.items() if key == "folder_columns"}
     if not all("one_hot" in other for other in own):
         params.pop("one_hot", None)
     return params

@@ -179,7 +179,7 @@ def test_a_column_of_words_beside_columns_with_0_and_1_is_offered() -> None:
 @pytest.mark.parametrize(
     ("options", "error", "says"),
     [
-        ("--role test=folder1", ConfigError, "needs the values of that part .write --role test=folder1=paris"),
+        ("--role test=folder1", ConfigError, "needs some values of that field .write --role test=folder1=paris"),
         ("--role test=folder1=rome", DataError, "folder1 has no value 'rome' .it has berlin, paris"),
         ("--role test=folder1=paris --role split=folder1", ConfigError, "replaces the role split"),
         ("--role split={split}.txt", DataError, "no file matches"),
@@ -250,3 +250,94 @@ def test_a_rare_value_of_a_field_is_shown() -> None:
     photos("data/{o}/{c}_{i}.png")
     photos("data/paris/cta_1.png")
     assert "      rare: cta (1)" in found("data").said
+
+
+def test_the_index_of_pandas_is_not_the_id() -> None:
+    photos("data/{name}", name=TRUTH)
+    table("data/l.csv", ",id,kind", *(f"{row},{11 - row},{TRUTH[f'x{11 - row}.png']}" for row in range(12)))
+    assert _labels(_with("--role class=kind")) == TRUTH
+
+
+@pytest.mark.parametrize("options", ["", "--role test=split=test"])
+def test_a_column_tells_images_with_one_name_apart(options: str) -> None:
+    photos("data/{s}/{i}.png", s=["Training", "Test"], i=range(6))
+    table(
+        "data/l.csv",
+        "file,label,split",
+        *(f"{i}.png,{PETS[i % 2]},train\n{i}.png,{PETS[i // 3]},test" for i in range(6)),
+    )
+    result = _with(options)
+    truth = {f"Training/{i}.png": PETS[i % 2] for i in range(6)} | {f"Test/{i}.png": PETS[i // 3] for i in range(6)}
+    assert _labels(result) == truth and {path.parent.name for path in result.files("test")} == {"Test"}
+
+
+def test_a_sign_counts_and_a_value_can_be_left_out() -> None:
+    photos("data/{k}{i}.png", k="abc")
+    table("data/l.csv", "file,label", "a{i}.png,-1", "b{i}.png,1", "c{i}.png,N/A")
+    result = _with("--role skip=label=N/A")
+    assert result.images.classes == ("-1", "1") and "left out (l.csv:label=N/A): 5" in result.said
+
+
+def test_a_label_in_a_list_may_have_spaces() -> None:
+    photos("data/{k}{i}.png", k="ab")
+    table("data/l.txt", "", "a{i} Spitfire", "b{i} Cessna 172")
+    assert _with("--role class=column2").images.classes == ("Cessna 172", "Spitfire")
+
+
+def test_tables_that_were_taken_for_owners_can_be_the_split() -> None:
+    photos("data/{k}/{p}.png", k=["treino", "teste"])
+    for name in ("treino", "teste"):
+        table(f"data/{name}.csv", "file,label", "{a}.png,cat", "{b}.png,dog", a=[1, 2, 3], b=[4, 5, 6])
+    result = _with("--role test=folder1=teste")
+    assert "simulated" in result.said and [path.parent.name for path in result.files("test")] == ["teste"] * 6
+
+
+def test_an_empty_line_does_not_shift_labels_that_count_by_their_order() -> None:
+    photos("data/{name}", name=TRUTH)
+    texts("data/l.txt", _lines("{pet}").replace("\n", "\n\n", 1))
+    with pytest.raises(DataError, match="row 2 is empty"):
+        found("data")
+
+
+def test_a_short_list_of_patients_counts_in_every_folder_whatever_its_name() -> None:
+    photos("data/{s}/{c}/{s}{c}{p}/{i}.png", i="ab")
+    table("data/new_test.txt", "", "{s}{c}1")
+    tested = _with("--role class=folder2 --role test=new_test.txt").files("test")
+    assert {path.parent.name for path in tested} == set(expand("{s}{c}1"))
+
+
+@pytest.mark.parametrize("options", ["class=all.csv:grade", "class=berlin.csv:grade --role class=paris.csv:grade"])
+def test_ids_may_begin_anew_at_each_owner(options: str) -> None:
+    photos("data/{o}/P{p}/{i}.png", i="ab")
+    table("data/all.csv", "site,id,grade", "{o},P{p},{o}{p}")
+    for city in ("berlin", "paris"):
+        table(f"data/{city}.csv", "id,grade", f"P{{p}},{city}{{p}}")
+    truth = dict(zip(expand("{o}/P{p}/{i}.png", i="ab"), expand("{o}{p}{i}", i=["", ""]), strict=True))
+    assert _labels(_with(f"--role {options}")) == truth
+
+
+def test_the_grades_of_patients_do_not_name_their_numbered_images() -> None:
+    photos("data/P{p}/{i}.png")
+    table("data/p.csv", "id,grade", *(f"P{p},{p % 3}" for p in range(1, 7)))
+    assert _labels(_with("--role class=grade")) == {path: str(int(path[1]) % 3) for path in expand("P{p}/{i}.png")}
+
+
+def test_lists_may_begin_with_a_remark_and_ambiguous_rows_are_warned_of() -> None:
+    photos("data/{c}/{i}.png")
+    table("data/train.txt", "", "{c}/{i}.png", i=range(3))
+    table("data/test.txt", "# held", "{c}/3.png", "4.png")
+    result = _with("--role split={split}.txt")
+    assert _tested(result) == {"3"} and "may mean several images and are not used, such as 4.png" in result.said
+
+
+def test_folders_of_groups_count_as_they_are_spelled() -> None:
+    photos("data/{c}/{g}/{i}.png", g=["1.1", "1.01", "A+", "A-"], i="a")
+    assert len(set(_with("--role class=folder1 --role group=folder2").images.groups)) == 4
+
+
+def test_a_large_file_is_joined_only_if_it_is_named() -> None:
+    photos("data/{name}", name=TRUTH)
+    texts("data/l.json", json.dumps(TRUTH) + " " * 600_000)
+    with pytest.raises(ConfigError, match="there is no field"):
+        _with("--role class=value")
+    assert _labels(_with("--role class=l.json:value")) == TRUTH

@@ -12,7 +12,9 @@ from typing import Annotated, Literal, TypeVar
 from pydantic import BeforeValidator, Field
 
 from quorate.schemas.errors import DataError
+from quorate.schemas.names import reading
 from quorate.workers.data._group_rules import as_tuple, joined, value_of
+from quorate.workers.data.disjoint_sets import DisjointSets
 from quorate.workers.data.field_values import FieldValues, check_field, names_in, only_value, table_of
 from quorate.workers.data.file_tree import left_out, list_files
 from quorate.workers.data.image_index import ImageIndex
@@ -31,9 +33,12 @@ T = TypeVar("T")
 COVERED = 0.9
 """A role that a smaller share of the labelled images has may not be meant."""
 
-Role = Literal["class", "owner", "domain", "group", "split", "train", "val", "test"]
+Role = Literal["class", "owner", "domain", "group", "split", "train", "val", "test", "skip"]
 RoleFields = dict[Role, Annotated[tuple[str, ...], BeforeValidator(as_tuple), Field(min_length=1)]]
-"""The fields of each role. Those of train, val and test are written with their values: `fold=1,2`."""
+"""The fields of each role."""
+
+SELECTIONS = (*PARTS, "skip")
+"""The roles whose fields are written with some values: `fold=1,2`."""
 
 
 @dataclass(frozen=True)
@@ -49,7 +54,7 @@ class FieldRoles:
             raise ValueError("give either the role split, or the roles train, val and test")
         for role, names in self.roles.items():
             for name in names:
-                check_field(selection(name, self.tables)[0] if role in PARTS else name, self.tables)
+                check_field(selection(name, self.tables)[0] if role in SELECTIONS else name, self.tables)
         for table in self.tables:
             self._check_chain(table, ())
 
@@ -89,19 +94,32 @@ class _Reader:
 
     def read(self) -> dict[str, Fields]:
         """The value of each role, for the images that have all. Raises DataError."""
+        for text in self._roles.get("skip", ()):
+            self._skip(text)
         for role in ("class", "owner", "domain"):
             if names := self._roles.get(role):
                 self._set(role, self._names(role, names))
         if self.has_split:
             self._set("split", self._parts())
+            if {fields["split"] for fields in self._found.values()} == {"train"}:
+                self.notes.append(
+                    "warning: the chosen split is not used, because only its training images have a class"
+                )
         if names := self._roles.get("group", ()):
-            groups = reduce(joined, (self._group_keys(name) for name in names))
+            groups = reduce(joined, map(self._group_keys, names))
             for path, group in self._of_found(groups):
                 self._found[path] |= {"group": group} if group else {}
+        self.notes += self._values.warnings()
         return dict(self._found)
 
     def _of_found(self, values: Sequence[T]) -> list[tuple[str, T]]:
         return [(path, value) for path, value in zip(self._paths, values, strict=True) if path in self._found]
+
+    def _skip(self, text: str) -> None:
+        paths = [self._paths[place] for place in self._selected(text)]
+        self.notes += left_out([path for path in paths if self._found.pop(path, None) is not None], text)
+        if not self._found:
+            raise DataError(f"the role skip leaves out all images: {text}")
 
     def _set(self, role: str, values: Sequence[Collection[str]]) -> None:
         own = self._of_found(values)
@@ -121,17 +139,23 @@ class _Reader:
 
     def _names(self, role: str, fields: Sequence[str]) -> list[Collection[str]]:
         values = self._first(fields)
-        whole = whole_numbers(set[str]().union(*values))
+        whole = whole_numbers(names := set[str]().union(*values))
+        if len(fields) > 1:  # the folder `007` is the 7 of a table
+            whole |= {name: short for name in names if name.isdecimal() and (short := name.lstrip("0") or "0") in names}
         unlabelled = NO_LABEL if role == "class" and self._tables else set()
         return [{whole.get(value, value) for value in own} - unlabelled for own in values]
 
     def _group_keys(self, name: str) -> Sequence[str]:
-        columns = [
-            map(value_of if table_of(own, self._tables) else words, self._values.of(own))
-            for own in names_in(name, self._tables)
-        ]
-        rows = zip(self._paths, *columns, strict=True)
+        rows = zip(self._paths, *map(self._keys, names_in(name, self._tables)), strict=True)
         return ["/".join(keys) if all(keys) and path in self._found else "" for path, *keys in rows]
+
+    def _keys(self, name: str) -> list[str]:
+        """Folders count as they are spelled. If the rows of an image name several groups, these become one."""
+        if not table_of(name, self._tables):
+            return list(map(reading if name.startswith("folder") else words, self._values.of(name)))
+        keys = [sorted(filter(None, map(value_of, own))) or [""] for own in self._values.all_of(name)]
+        sets = DisjointSets((own[0], other) for own in keys for other in own[1:])
+        return [sets.root(own[0]) for own in keys]
 
     def _parts(self) -> list[Collection[str]]:
         """An image that is in two parts stays in the later one, so that no test image is trained on."""

@@ -26,7 +26,9 @@ class FieldValues:
     def all_of(self, name: str) -> Sequence[Collection[str]]:
         """The values of each image. It has several if its rows disagree."""
         if len(names := names_in(name, self._joins)) > 1:
-            return [[value] if value else () for value in self._together(names)]
+            several = (max(own, key=len) for own in zip(*map(self.all_of, names), strict=True))
+            pairs = zip(self._together(names), several, strict=True)
+            return [own if len(own) > 1 else [value] if value else () for value, own in pairs]
         if table := table_of(name, self._joins):
             cells = self.table(table).cells(name[len(table) + 1 :])
             return [own if MISSING.isdisjoint(own) else set(own) - MISSING for own in cells]
@@ -37,6 +39,14 @@ class FieldValues:
     def of(self, name: str) -> list[str]:
         """The value of each image; empty if it has none or several."""
         return list(map(only_value, self.all_of(name)))
+
+    def warnings(self) -> list[str]:
+        """A sentence for each table that was read and has rows for several images."""
+        return [
+            f"warning: {name}: {len(own):,} of its rows may mean several images and are not used, such as {own[0]}"
+            for name, table in self._tables.items()
+            if (own := table.ambiguous)
+        ]
 
     @cached_property
     def _paths(self) -> PathValues:
@@ -54,9 +64,15 @@ class FieldValues:
         rows = list(zip(*map(self.of, names), strict=True))
         titles = [name[len(table) + 1 :] for name in names if (table := table_of(name, self._joins))]
         if len(titles) == len(names) and are_marks({cell for row in rows for cell in row}):
-            return [" and ".join(t for t, cell in zip(titles, row, strict=True) if MARKS[cell.lower()]) for row in rows]
+            return [_marked(titles, row) for row in rows]
         texts = {row: joined_names(row) if all(row) else "" for row in set(rows)}
         return [texts[row] for row in rows]
+
+
+def _marked(titles: Sequence[str], cells: Sequence[str]) -> str:
+    """The columns that say yes. A row that says no to all is a class too, unlike an empty one."""
+    names = [title for title, cell in zip(titles, cells, strict=True) if MARKS[cell.lower()]]
+    return " and ".join(names) or ("none of these" if any(cells) else "")
 
 
 def are_marks(cells: Collection[str]) -> bool:

@@ -5,7 +5,7 @@ import re
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
-from functools import cached_property
+from functools import cached_property, lru_cache
 from pathlib import Path
 from urllib.parse import unquote
 
@@ -62,6 +62,13 @@ class ImageIndex:
             self._named[text] = self.candidates(text, {})
         return self._named[text]
 
+    def completed(self, text: str, folders: Sequence[str]) -> str:
+        """The path of the one image with this name below these folders. Without any, a text that names none."""
+        wanted = set(map(_folder_key, folders))
+        names = (self._by_key[key] for key in _spellings(text) if key in self._by_key)
+        found = [path for path in next(names, []) if wanted <= set(map(_folder_key, path.split("/")[:-1]))]
+        return found[0] if len(found) == 1 else text if found else f"{text} in {' and '.join(folders)}"
+
     def candidates(self, text: str, known: Fields) -> list[str]:
         """The images that fit a text best. known: fields that an image must not contradict."""
         if text in self.images and _agree(self.images[text], known):
@@ -86,6 +93,11 @@ class ImageIndex:
         return False
 
 
+@lru_cache(maxsize=4096)
+def _folder_key(name: str) -> str:
+    return part_named(name) or reading(name).lstrip("0")
+
+
 def _keys(name: str) -> set[str]:
     """What a file may be called: its name, that without the extension, and `#7` for `007.png`."""
     name = reading(name)
@@ -105,7 +117,7 @@ def _spellings(name: str) -> Iterator[str]:
 
 def _as_number(text: str) -> list[str]:
     """Spreadsheets drop the zeros at the beginning of an id."""
-    return [f"#{text.lstrip('0')}"] if text.isdecimal() else []
+    return [f"#{text.lstrip('0') or 0}"] if text.isdecimal() else []
 
 
 def _agree(fields: Fields, known: Fields) -> bool:

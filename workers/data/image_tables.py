@@ -89,6 +89,7 @@ def read_table(
     has_labels: bool = True,
     roles: FieldRoles | None = None,
     skip_tables: Sequence[str] = (),
+    folder_columns: Sequence[str] = (),
 ) -> Images:
     """The images of a table, or of all that match a path with fields, sorted by domain, class and path.
 
@@ -99,9 +100,9 @@ def read_table(
     options = {"header": header, "has_labels": has_labels, "may_lack_flags": len(files) > 1}
     tables = [open_image_table(path, columns or {}, encoding, label_columns, **options) for path in files]
     _refuse_unlike(tables, label_columns)
-    finders = [TableFiles(path, fields, index) for path, fields in files.items()]
+    tables = [table.with_folders(folder_columns) for table in tables]
     unused, needs_label = UnusedRows(), not (roles and "class" in roles.roles)
-    rows = _rows(list(zip(tables, finders, strict=True)), separator, unused, one_hot=one_hot, needs_label=needs_label)
+    rows = _rows(_with_finders(tables, files, index), separator, unused, one_hot=one_hot, needs_label=needs_label)
     listed = _listed(rows, file, classes if classes and needs_label else {}, on_unreadable)
     _refuse_truncated(listed, tables[-1])
     listed = _within_layout(listed, index) if index and index.outside else listed
@@ -110,9 +111,8 @@ def read_table(
     images = _built(listing, "single_label" if one_hot else tables[0].objective, file, on_unreadable)
     images = with_groups(images, groups, index.root if index else next(iter(files)).parent)
     images = _with_notes(with_patients(images), tables, index, named)
-    if listing.parts:
-        return with_split(images, listing.parts)
-    return images if "split" in tables[0].places else _with_split_of_paths(images, files, index)
+    has_split = listing.parts or "split" in tables[0].places
+    return with_split(images, listing.parts) if has_split else _with_split_of_paths(images, files, index)
 
 
 def table_files(pattern: Path, skipped: Sequence[str]) -> dict[Path, Fields]:
@@ -121,6 +121,12 @@ def table_files(pattern: Path, skipped: Sequence[str]) -> dict[Path, Fields]:
     if found := {file: own for file, own in matching_files(pattern).items() if not file.as_posix().endswith(endings)}:
         return found
     raise DataError(f"skip_tables leaves no table of {pattern}")
+
+
+def _with_finders(
+    tables: Sequence[ImageTable], files: Mapping[Path, Fields], index: ImageIndex | None
+) -> list[tuple[ImageTable, TableFiles]]:
+    return [(table, TableFiles(file, files[file], index)) for table, file in zip(tables, files, strict=True)]
 
 
 def _with_roles(
@@ -302,7 +308,7 @@ def _image(
     for column, i in table.places.items():
         text = cells[i]
         if column == "path":
-            path, fields = files.find(parse_cell(column, text, at), at)
+            path, fields = files.find(parse_cell(column, text, at), at, table.folders_in(cells))
         elif is_labelled and column not in ("labels", "caption"):
             values[column] = known[column].get(text) or known[column].setdefault(text, parse_cell(column, text, at))
     domain, label, group = values.get("domain", NO_DOMAIN), values.get("label", ""), values.get("group", "")

@@ -3,6 +3,7 @@
 import os
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from functools import cache
 from pathlib import Path
 from posixpath import dirname
 from typing import Annotated, Literal, NamedTuple, Self
@@ -27,7 +28,7 @@ from quorate.workers.data.table_columns import column_indices, plain
 class Join(Frozen):
     """key: the columns that say what a row is about. rows_from: instead, the rows are numbered from 0 or 1.
 
-    matches: the field that has these keys or numbers; None if the key names an image.
+    matches: the field that has these keys or numbers; None if the last key names an image, and others its folders.
     """
 
     key: Annotated[tuple[str, ...], BeforeValidator(as_tuple)] = ()
@@ -40,8 +41,8 @@ class Join(Frozen):
     def _check_key(self) -> Self:
         if bool(self.key) == (self.rows_from is not None):
             raise ValueError("a table needs either `key` or `rows_from`")
-        if not self.matches and len(self.key) != 1:
-            raise ValueError("`matches` must name the field that has these keys or numbers")
+        if not (self.matches or self.key):
+            raise ValueError("`matches` must name the field that has these numbers")
         return self
 
     def __str__(self) -> str:
@@ -74,11 +75,14 @@ class JoinedTable:
     """The rows of each image of an index. Raises DataError.
 
     pattern: the table's path from the root, or a pattern for several. values: those of the field `join.matches`.
+    ambiguous: the names in it that several images have, and whose rows are not used.
     """
 
     def __init__(self, pattern: str, join: Join, index: ImageIndex, values: Sequence[str] = ()) -> None:
         self.pattern, self.join, self._index = pattern, join, index
         self.header: list[str] = []
+        self.ambiguous: list[str] = []
+        self._twice: set[str] = set()
         self._columns: set[str] = set()
         self._images_by_key = defaultdict[str, list[str]](list)
         for path, value in zip(index.images, values, strict=False):
@@ -93,6 +97,8 @@ class JoinedTable:
         """For each image the different cells of its rows; without a column, their tables. Raises DataError."""
         if (name := plain(column)) and name not in self._columns:
             raise DataError(f"{self.pattern} has no column {column!r}", hint=suggestion(column, self.header))
+        if name in self._twice:
+            raise DataError(f"{self.pattern}: column {column!r} is there twice")
         rows = [self._rows.get(path, ()) for path in self._index.images]
         shared = {id(own): own for own in rows}  # the images of one key share their list
         cells = {i: {row.cell(name) if name else row.table for row in own} - {""} for i, own in shared.items()}
@@ -103,14 +109,15 @@ class JoinedTable:
         for row in self._read(file, next(iter(fields.values()), file.stem)):
             rows[row.key].append(row)
         images = {key: self._images(key) for key in rows}
-        folders = {dirname(path) for paths in images.values() for path in paths}
+        meant = images
         if not self.join.matches or PATH_FIELD.fullmatch(self.join.matches):
-            folders = _meant_folders(folders, Path(os.path.relpath(file, self._index.root)).as_posix(), fields)
-        for key, paths in images.items():
-            meant = [path for path in paths if dirname(path) in folders]
-            if not self.join.matches:
-                meant = [*paths] if len(paths) == 1 else meant if len(meant) == 1 else []
-            for path in meant:
+            meant = _meant(images, Path(os.path.relpath(file, self._index.root)).as_posix(), fields)
+        for key, found in images.items():
+            paths = meant[key] if self.join.matches or len(found) > 1 else found
+            if found and len(paths) != 1 and not self.join.matches:
+                self.ambiguous.append(key)
+                continue
+            for path in paths:
                 self._rows[path] = [*self._rows[path], *rows[key]] if path in self._rows else rows[key]
 
     def _images(self, key: str) -> Sequence[str]:
@@ -124,25 +131,35 @@ class JoinedTable:
         rows = list(table.rows(table.top if join.header else 1))
         if not rows:
             return
+        if table.separator == " " and min(len(cells) for _, cells in rows) == 2:  # a label may have spaces
+            rows = [(number, [cells[0], " ".join(cells[1:])]) for number, cells in rows]
         top, header = rows.pop(0) if join.header else (0, numbered(max(len(cells) for _, cells in rows)))
         columns = column_indices(header)
         if missing := next((key for key in join.key if plain(key) not in columns), None):
             raise DataError(f"{file} has no column {missing!r}", hint=suggestion(missing, header))
-        self.header += [title for title in header if title and plain(title) not in self._columns]
+        self._twice |= {plain(title) for i, title in enumerate(header) if title and columns[plain(title)] != i}
+        known = self._columns | self._twice
+        self.header += [title for title in header if title and plain(title) not in known]
         self._columns |= columns.keys()
         keys = list(map(plain, join.key))
-        for number, cells in rows:
+        for place, (number, cells) in enumerate(rows):
+            if not keys and number != top + 1 + place:
+                hint = "its rows count by their order, so delete that one or fill it in"
+                raise DataError(f"{file}: row {top + 1 + place} is empty", hint=hint)
             if any(cells[len(header) :]):
                 hint = f"a cell that contains {table.separator[0]!r} needs quotation marks"
                 raise DataError(f"{file}: row {number}: {len(cells)} cells for {len(header)} columns", hint=hint)
-            row = Row(str(number - top - 1 + (join.rows_from or 0)), cells, columns, name)
-            yield row._replace(key=" ".join(map(row.cell, keys))) if keys else row
+            row = Row(str(place + (join.rows_from or 0)), cells, columns, name)
+            yield row._replace(key=self._key(list(map(row.cell, keys)))) if keys else row
+
+    def _key(self, cells: Sequence[str]) -> str:
+        return self._index.completed(cells[-1], cells[:-1]) if cells[1:] and not self.join.matches else " ".join(cells)
 
     def _fit(self, cells: Sequence[str]) -> int:
         """The header has the key's name. Without one, the separator is right if the key finds an image."""
         columns = column_indices(cells if self.join.header else numbered(len(cells)))
         keys = [cells[columns[name]] for name in map(plain, self.join.key) if name in columns]
-        fits = len(keys) == len(self.join.key) and (self.join.header or self._images(" ".join(keys)))
+        fits = len(keys) == len(self.join.key) and (self.join.header or self._images(self._key(keys)))
         return 2 * bool(fits) + (len(cells) > 1)
 
 
@@ -151,18 +168,23 @@ def numbered(width: int) -> list[str]:
     return [f"column{number + 1}" for number in range(width)]
 
 
-def _meant_folders(folders: set[str], table: str, fields: Fields) -> set[str]:
-    """Names and numbers may begin anew in each folder. A table then means those beside it, or named like it."""
+def _meant(images: dict[str, Sequence[str]], table: str, fields: Fields) -> dict[str, Sequence[str]]:
+    """The images of each key. If keys begin anew in each folder, a table means those beside it, or named like it."""
     parts = parts_within(fields.get("split", "")) or parts_within(table)
-    names = {text.lower() for text in fields.values()}
+    name = f" {words(Path(table).stem)} {words(' '.join(fields.values()))} "
     tests: list[Callable[[str], object]] = [
         lambda folder: f"{folder}/".startswith(f"{dirname(table)}/") and folder,
-        lambda folder: any(parts_within(name) == parts for name in folder.split("/") if parts),
-        lambda folder: names.intersection(folder.lower().split("/")),
+        lambda folder: any(parts_within(own) == parts for own in folder.split("/") if parts),
+        lambda folder: any(
+            f" {words(own)} " in name for own in folder.split("/") if words(own) and (fields or not own.isdecimal())
+        ),
     ]
-    for test in tests:
-        folders = set(filter(test, folders)) or folders
-    return folders
+    for test in map(cache, tests):
+        fewer = {key: [path for path in paths if test(dirname(path))] for key, paths in images.items()}
+        repeated = sum(0 < len(fewer[key]) < len(paths) for key, paths in images.items())
+        if repeated > sum(bool(paths) and not fewer[key] for key, paths in images.items()):
+            images = dict(fewer)
+    return images
 
 
 def _closest(rows: list[Row], path: str) -> list[Row]:

@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 from difflib import get_close_matches
 from itertools import islice
 from pathlib import Path
-from typing import Literal, get_args
+from typing import Literal, Self, get_args
 
 from quorate.infra.formats.tables import WITH_SPACES, Table, open_table
 from quorate.schemas.errors import DataError
@@ -52,6 +52,22 @@ class ImageTable:
     flags: Mapping[str, int]
     objective: Objective
     has_header: bool = True
+    folders: tuple[int, ...] = ()
+
+    def with_folders(self, names: Sequence[str]) -> Self:
+        """The table, in which these columns name folders above each image. Raises DataError."""
+        if not names:
+            return self
+        header = next(self.text.rows(self.text.top))[1] if self.has_header else [""] * self.width
+        indices = column_indices(header)
+        if missing := next((name for name in names if plain(name) not in indices), None):
+            raise DataError(f"{self.text.file}: no column {missing!r}", hint=suggestion(missing, header))
+        ignored = tuple(name for name in self.ignored if plain(name) not in map(plain, names))
+        return replace(self, folders=tuple(indices[plain(name)] for name in names), ignored=ignored)
+
+    def folders_in(self, cells: Sequence[str]) -> list[str]:
+        """The folders that a row names."""
+        return [cells[place] for place in self.folders if place < len(cells)]
 
 
 def open_image_table(

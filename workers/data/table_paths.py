@@ -2,6 +2,7 @@
 
 import os
 import unicodedata
+from collections.abc import Sequence
 from pathlib import Path
 
 from quorate.infra.formats.safe_csv import without_marks
@@ -57,8 +58,9 @@ class TableFiles:
     def __init__(self, table: Path, fields: Fields, index: ImageIndex | None) -> None:
         self.paths, self._fields, self._index = TablePaths(table.parent), fields, index
 
-    def find(self, text: str, at: str) -> tuple[Path, Fields]:
+    def find(self, text: str, at: str, folders: Sequence[str] = ()) -> tuple[Path, Fields]:
         """The file that a cell means, whether it exists or not, and what paths say about it. Raises DataError."""
+        text = self._index.completed(text, folders) if self._index and folders else text
         if self._index and (found := self._index.find(text, self._fields, at)):
             return self._index.files[found], {**self._index.images[found], **self._fields}
         if "://" in text:

@@ -39,6 +39,7 @@ class Csv(Plugin):
         lacks, as for folders. groups: as in `folder`; without `root`, the paths of its tables start at the
         folder of `file`. roles: as in `folder`; it needs `root`. tables: as in `folder`.
         skip_tables: tables that `file` matches but that are not read, such as a `test.csv` without labels.
+        folder_columns: columns that name a folder above the image, if names repeat under `root`.
         """
 
         file: Path
@@ -58,6 +59,7 @@ class Csv(Plugin):
         roles: RoleFields = Field(default={}, exclude_if=lambda roles: not roles)
         tables: dict[str, Join] = Field(default={}, exclude_if=lambda tables: not tables)
         skip_tables: tuple[str, ...] = Field(default=(), exclude_if=lambda names: not names)
+        folder_columns: tuple[str, ...] = Field(default=(), exclude_if=lambda names: not names)
 
         @property
         def has_classes_in_paths(self) -> bool:
@@ -70,7 +72,8 @@ class Csv(Plugin):
             """One of the tables, with its columns found. Raises DataError."""
             options = {"header": self.header, "has_labels": not self.has_classes_in_paths}
             options["may_lack_flags"] = file != self.file
-            return open_image_table(file, self.columns, self.encoding, self.label_columns, **options)
+            table = open_image_table(file, self.columns, self.encoding, self.label_columns, **options)
+            return table.with_folders(self.folder_columns)
 
         @model_validator(mode="after")
         def _one_target(self) -> Self:
@@ -84,8 +87,8 @@ class Csv(Plugin):
         def _check_patterns(self) -> Self:
             if (self.layout or self.exclude) and self.root is None:
                 raise ValueError("layout and exclude need `root`, the folder with the images")
-            if self.roles and self.root is None:
-                raise ValueError("roles needs `root`, the folder with the images")
+            if (self.roles or self.folder_columns) and self.root is None:
+                raise ValueError("roles and folder_columns need `root`, the folder with the images")
             has_labels = self.columns.get("label", "label") or any(map(self.columns.get, TARGETS)) or self.label_columns
             if self.has_classes_in_paths and has_labels:
                 hint = "write * in the place of {class}, or set `columns: {label: null}`"
@@ -112,6 +115,7 @@ class Csv(Plugin):
             index=index_images(p.root, p.layout, p.exclude) if p.root else None,
             groups=p.groups,
             skip_tables=p.skip_tables,
+            folder_columns=p.folder_columns,
             roles=FieldRoles(p.roles, p.tables, p.exclude),
             has_labels=not p.has_classes_in_paths,
         )

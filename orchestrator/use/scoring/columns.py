@@ -119,7 +119,7 @@ def _table_columns(params: Csv.Params) -> dict[str, Column]:
         header = list(map(plain, next(rows)[1])) if table.has_header else [str(i + 1) for i in range(table.width)]
         for _, cells in rows:
             with suppress(DataError):  # such a row has given no image
-                path = files.find(cells[table.places["path"]], "")[0]
+                path = files.find(cells[table.places["path"]], "", table.folders_in(cells))[0]
                 for name, cell in zip(header, cells, strict=False):
                     columns.setdefault(name, {}).setdefault(path, cell)
     return {name: column for name, column in columns.items() if name}
