@@ -25,11 +25,13 @@ EXAMPLES = """\b
 --role class=folder2           the second level of folders has the classes
 --role class=folder1+name:1    two fields together, or columns with marks
 --role class=A --role class=B  the first field that an image has
+--role class=test/name:1       a field only of the images in that folder
 --role 'class={class}.txt'     there is a list or table for each class
 --role group=name:1..2         the first two parts of a name are the patient
 --role group=name:chars1..4    or its first four characters
 --role group=name:1..-2        or all parts but the last
 --role group=neighbours:20     blocks of 20 running numbers are one scene
+--role group=a/name:1 --role group=b/name:2    each folder has its own names
 --role owner=                  there are no owners
 --role test=fold=1,2           test on these values, and train on the rest
 --role skip=label=N/A          leave out the images with these values"""

@@ -112,7 +112,7 @@ class ChosenFields:
     def _field(self, name: str, role: str = "") -> Field | None:
         files = self._files
         try:
-            if found := files.paths.named(name):
+            if (found := files.paths.named(name)) and (found.counts or not self._called(name, files.columns)):
                 return found
         except ValueError as e:
             raise ConfigError(f"the field {name}: {e}") from None

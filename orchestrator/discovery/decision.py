@@ -128,7 +128,10 @@ def _cures(doubt: Doubt, decision: Decision) -> Iterator[Answer]:
         yield Option(classes=doubt.renames), "one class"
     elif doubt.role == "owners" and doubt.kind in ("copies", "stray") and trial.reading.name == "folder":
         (largest, _), *others = Counter(trial.images.clients or trial.images.domains).most_common()
-        yield Option(exclude=tuple(literal(name) for name, _ in others)), f"only {largest}"
+        yield (
+            Option(exclude=tuple(literal(name) for name, _ in others)),
+            f"only {largest}" + " of these" * bool(len(trial.reading.dropped) > STRAY * len(trial.images)),
+        )
     elif doubt.role == "owners":
         yield Option(roles={"owner": ()}), "no owners"
     elif doubt.kind == "untested" and trial.images.groups and decision.files.choices.roles.get("group"):

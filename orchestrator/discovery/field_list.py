@@ -144,7 +144,12 @@ def _rare(field: Field) -> list[str]:
     """Slips and illustrations, which would become classes of their own."""
     rare = {value: count for value, count in field.counts.items() if count <= STRAY_IMAGES}
     common = len(field.counts) - len(rare)
-    if common < 2 or len(field.counts) > FEW_VALUES or sum(rare.values()) > (1 - MOST) * field.counts.total():
+    if (
+        common < 2
+        or len(rare) > MOST_VALUES
+        or len(field.counts) > FEW_VALUES
+        or sum(rare.values()) > (1 - MOST) * field.counts.total()
+    ):
         return []
     return [f"{shorten(value, LONGEST_VALUE)} ({rare[value]})" for value in sorted(rare, key=len)]
 

@@ -33,7 +33,7 @@ def listed_columns(
     best = max((covered.get(family.file, 0) for family in families), default=0)
     found = []
     for table, own in tables.items():
-        is_chance = own[0].join.matches and covered[table] < (1 - MOST) * len(own[0].values)
+        is_chance = not own[0].family and covered[table] < (1 - MOST) * len(own[0].values)
         if not is_chance and (covered[table] >= COVERED * best or parts_within(table.name)):
             found += _without_measurements([field for field in own if field.divides or _has_marks(field)])
     lists = _outside_patterns([field for field in fields if not field.column])
@@ -58,6 +58,8 @@ def _without_measurements(fields: list[ColumnField]) -> list[ColumnField]:
 
 
 def _adds_to(field: ColumnField, others: Sequence[Field]) -> bool:
+    if len(field.counts) < 2 and field.join.matches and not parts_within(field.table.name):
+        return False  # the names of some classes, for example
     if len(field.counts) < 2:
         return 0 < field.counts.total() < MOST * len(field.values)
     return not any(divide_alike(field.values, other.values) for other in others if other.gives_split)

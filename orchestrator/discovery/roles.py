@@ -66,6 +66,8 @@ class Roles:
         if classes := self._chosen.values("class"):
             read = match_layout(tree, layout)
             labels = {path: name for path, name in zip(tree.images, classes, strict=True) if name}
+            if len({read[path].get("owner") for path in labels if path in read}) < 2 and not self._files.choices.layout:
+                reading = reading.changed({"layout": [without_roles(text, ["owner"]) for text in layout]})
             counts = Counter(name for path, name in labels.items() if path in read)
             reading = replace(reading, classes=counts, dropped=[path for path in reading.dropped if path in labels])
         if family:

@@ -2,28 +2,23 @@
 
 import os
 import shlex
+from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import replace
 from pathlib import Path
 
-from quorate.orchestrator.discovery.columns import divide_alike
 from quorate.orchestrator.discovery.data_warnings import reading_warnings
 from quorate.orchestrator.discovery.decision import FEW_NAMES, Decision
-from quorate.orchestrator.discovery.field_list import class_answers, values_of
-from quorate.orchestrator.discovery.fields import DIGIT, ColumnField, class_candidates
 from quorate.orchestrator.discovery.leak_checks import _groups
-from quorate.orchestrator.discovery.options import Option, either
 from quorate.orchestrator.discovery.origins import MOST_OWNERS, Origins, class_counts, unused_tables
 from quorate.orchestrator.discovery.reading import Reading
+from quorate.orchestrator.discovery.role_advice import role_advice
 from quorate.orchestrator.discovery.trial import Trial
 from quorate.orchestrator.formatting import MOST_NAMES, counted, listed, plain
 from quorate.schemas.experiment import Data
 from quorate.workers.class_names import name_warnings
-from quorate.workers.data.field_values import are_marks
 from quorate.workers.data.images import Images, why_unreadable
 from quorate.workers.data.owners import Owners
-from quorate.workers.data.part_names import parts_of
-from quorate.workers.data.table_columns import is_group_name
+from quorate.workers.data.train_test_split import PARTS
 
 __all__ = ["FEW_NAMES", "MOST_NAMES", "listed", "summary"]
 
@@ -38,15 +33,7 @@ def summary(readings: Sequence[Reading], images: Images, owners: Owners, note: s
 def reading_lines(decision: Decision, more_warnings: Iterable[str] = ()) -> tuple[str, ...]:
     """Where each role came from, what was left out, and the warnings."""
     trial = decision.trial
-    warnings = [
-        f"warning: {text}"
-        for text in (
-            *_unused_labels(decision),
-            *_unused_split(decision),
-            *_words_beside_flags(decision),
-            *more_warnings,
-        )
-    ]
+    warnings = [f"warning: {text}" for text in (*role_advice(decision), *more_warnings)]
     return _shown([*_found(trial), *unused_tables(decision.files, trial.data), *_warnings(trial), *warnings])
 
 
@@ -84,13 +71,18 @@ def _found(trial: Trial) -> Iterator[str]:
     yield from origins.domains()
     yield origins.groups()
     yield (
-        f"split from {origins.of_split}{_parts(images)}" if origins.of_split else "no split is given: Quorate makes one"
+        f"split from {origins.of_split}{_parts(trial)}" if origins.of_split else "no split is given: Quorate makes one"
     )
     yield from (*origins.joins(), *trial.reading.notes, *images.notes, *_unreadable(images))
 
 
-def _parts(images: Images) -> str:
-    counts = [f"{part} ({images.parts.count(part):,})" for part in ("train", "val", "test") if part in images.parts]
+def _parts(trial: Trial) -> str:
+    """Validation images that Quorate adds are counted after it has kept the groups together."""
+    sizes = Counter(trial.images.parts)
+    if trial.images.is_val_added:
+        val = sum(len(owner.parts.val) for owner in trial.owners.clients.values())
+        sizes["train"], sizes["val"] = sizes["train"] + sizes["val"] - val, val
+    counts = [f"{part} ({sizes[part]:,})" for part in PARTS if sizes[part]]
     return f": {', '.join(counts)}" if counts else ""
 
 
@@ -103,60 +95,11 @@ def _warnings(trial: Trial) -> list[str]:
     return [f"warning: {text}" for text in (*texts, *name_warnings(images.classes))]
 
 
-def _unused_labels(decision: Decision) -> Iterator[str]:
-    """A warning if folders were preselected, although a table says other things about most images, or more."""
-    files, images = decision.files, decision.trial.images
-    if decision.trial.reading.name != "folder" or files.choices.names_classes:
-        return
-    columns = [field for field in class_candidates(files.fields) if isinstance(field, ColumnField)]
-    columns = [field for field in columns if field.column and not is_group_name(field.title)]
-    columns = [field for field in columns if not field.join.matches or not field.written.startswith("../")]
-    taken = {name.rpartition(":")[2] for names in files.choices.roles.values() for name in names}
-    columns = [field for field in columns if field.title not in taken]
-    values, labels = values_of(columns, images, files), images.labels.tolist()
-    agreeing = [field for field, own in zip(columns, values, strict=True) if _agrees(own, labels)]
-    if not agreeing:
-        titles = {field.title for field, own in zip(columns, values, strict=True) if 2 * own.count("") <= len(own)}
-        columns = [field for field in columns if field.title in titles]
-        if answers := class_answers(columns):
-            yield f"the classes come from the paths, but a table may have them; if so, add {either(answers)}"
-
-
-def _unused_split(decision: Decision) -> Iterator[str]:
-    """A warning if the reading has no split, although a field divides its images into parts such as train and test."""
-    files, images = decision.files, decision.trial.images
-    if images.parts or images.splits or files.choices.names_split:
-        return
-    fields = [field for field in files.fields if field.gives_split]
-    fields = [replace(field, values=own) for field, own in zip(fields, values_of(fields, images, files), strict=True)]
-    if best := max((own for own in fields if own.gives_split), key=lambda own: own.counts.total(), default=None):
-        count = sum(best.counts[value] for value in parts_of(best.counts))
-        option = Option(roles={"split": (best.name,)})
-        yield f"the data give a split of {counted(count, 'image')}; to keep it, add {option}"
-
-
-def _words_beside_flags(decision: Decision) -> Iterator[str]:
-    """A warning if columns with 0 and 1 were preselected as several labels, although another column has words."""
-    files, params = decision.files, decision.trial.reading.params
-    if "label_columns" not in params or "one_hot" in params or files.choices.names_classes:
-        return
-    columns = [
-        own for own in class_candidates(files.fields) if isinstance(own, ColumnField) and not are_marks(own.counts)
-    ]
-    if answers := class_answers([own for own in columns if not any(map(DIGIT.search, own.counts))]):
-        yield f"the columns with 0 and 1 are taken as labels; if another has the classes, add {either(answers)}"
-
-
-def _agrees(values: Sequence[str], labels: Sequence[int]) -> bool:
-    """Whether a column divides the images as their classes do, as far as it has values for them."""
-    known = [i for i, value in enumerate(values) if value]
-    return divide_alike([values[i] for i in known], [labels[i] for i in known]) and 2 * len(known) >= len(values)
-
-
 def _unreadable(images: Images) -> Iterator[str]:
     if not images.skipped:
         return
-    yield f"left out (unreadable): {len(images.skipped):,}; {why_unreadable(images.skipped[0])}"
+    why = "unreadable" if any(map(os.path.lexists, images.skipped)) else "listed, but missing"
+    yield f"left out ({why}): {len(images.skipped):,}; {why_unreadable(images.skipped[0])}"
     if lost := sorted(_folders(images.skipped) - _folders(images.paths)):
         highest = [str(folder) for folder in lost if folder.parent not in lost]
         yield f"warning: no file can be read in {listed(highest)}"

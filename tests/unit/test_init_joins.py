@@ -153,6 +153,7 @@ def test_owners_that_only_repeat_the_chosen_classes_are_dropped() -> None:
     for number, pet in enumerate(PETS):
         photos(f"data/{number}/{{p}}/{pet}-{{i}}.png")
     assert "simulated" not in found("data").said and "simulated" in _with("--role class=name:1").said
+    assert "simulated" in _with("--role class=0/name:2").said  # a single one is left
 
 
 def test_the_list_of_folders_shows_what_is_not_read() -> None:
@@ -341,3 +342,19 @@ def test_a_large_file_is_joined_only_if_it_is_named() -> None:
     with pytest.raises(ConfigError, match="there is no field"):
         _with("--role class=value")
     assert _labels(_with("--role class=l.json:value")) == TRUTH
+
+
+def test_test_images_with_their_classes_in_their_names_are_offered_and_have_their_own_fields() -> None:
+    photos("data/train/{c}/{p}_{i}.png", i=range(3))
+    photos("data/test/{c}_{p}_{i}.png", p=[6, 7], i=range(3))
+    option = "--role class=folder2 --role class=name:1 --role split=folder1"
+    assert f"12 unread images; to read them, add {option}" in found("data").said
+    result = _with(f"{option} --role group=train/name:1 --role group=test/name:2")
+    assert (result.images.class_counts().tolist(), set(result.images.groups)) == ([24, 24], set("1234567"))
+    assert f"val ({len(result.files('val'))}), test (12)" in result.said
+
+
+def test_a_folder_test_beside_the_classes_is_warned_of() -> None:
+    photos("data/set/{c}/{p}{i}.png")
+    photos("data/set/test/{c}/{i}.png")
+    assert "are trained on too; exclude it, or test on them with --role test=folder2=test" in found("data").said

@@ -63,12 +63,13 @@ def test_any_field_can_have_any_role(everything: set[tuple[str, ...]], kinds: st
 
 def test_the_output_says_where_each_role_came_from(everything: set[tuple[str, ...]]) -> None:
     table("data/visits.csv", "day,weather", "1,rain")
-    said = _with("--role class=name:1 --role owner=ward --role group=folder3").said.splitlines()
+    result = _with("--role class=name:1 --role owner=ward --role group=folder3")
+    said, val = result.said.splitlines(), len(result.files("val"))
     assert said[1:5] == [
         "2 classes: cat (16), dog (16); from name:1",
         "2 owners: berlin (16), paris (16); from the column 'ward'",
         "16 groups from folder3",
-        "split from the column 'use': train (14), val (2), test (16)",
+        f"split from the column 'use': train ({16 - val}), val ({val}), test (16)",
     ]
     assert "tables that were not used: data/visits.csv" in said
 

@@ -106,8 +106,7 @@ class _Reader:
                     "warning: the chosen split is not used, because only its training images have a class"
                 )
         if names := self._roles.get("group", ()):
-            groups = reduce(joined, map(self._group_keys, names))
-            for path, group in self._of_found(groups):
+            for path, group in self._of_found(reduce(_with_groups, map(self._group_keys, names))):
                 self._found[path] |= {"group": group} if group else {}
         self.notes += self._values.warnings()
         return dict(self._found)
@@ -191,6 +190,13 @@ class _Reader:
                 raise DataError(f"{name} has no value {pattern!r}", hint=f"it has {', '.join(sorted(known)[:6])}")
             chosen |= fitting
         return [place for place, own in enumerate(values) if not chosen.isdisjoint(own)]
+
+
+def _with_groups(groups: Sequence[str], keys: Sequence[str]) -> Sequence[str]:
+    """Two fields for different folders name the same patients. Two for the same images may only share numbers."""
+    if any(map(all, zip(groups, keys, strict=True))):
+        return joined(groups, keys)
+    return [group or key for group, key in zip(groups, keys, strict=True)]
 
 
 def selection(text: str, tables: Collection[str] = ()) -> tuple[str, str]:

@@ -92,7 +92,7 @@ def table_of(name: str, tables: Collection[str]) -> str | None:
 
 def names_in(name: str, tables: Collection[str]) -> list[str]:
     """The fields that `+` joins. A column such as `HER2+` keeps its sign."""
-    starts = "|".join([r"folder-?\d+", "name", *map(re.escape, tables)])
+    starts = "|".join([r"(?:[^:+]*/)?(?:folder-?\d+|name)", *map(re.escape, tables)])
     return re.split(rf"\+(?=(?:{starts})(?:[:+]|$))", name)
 
 

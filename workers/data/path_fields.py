@@ -8,7 +8,7 @@ from unicodedata import normalize
 from quorate.workers.data.name_parts import Places, Span, places_of
 from quorate.workers.data.name_words import stem
 
-PATH_FIELD = re.compile(r"(?:folder(-?[1-9]\d?)|name)(?::(chars?)?([^+]*))?", re.IGNORECASE)
+PATH_FIELD = re.compile(r"([^:+]*/|)(?:folder(-?[1-9]\d?)|name)(?::(chars?)?([^+]*))?", re.IGNORECASE)
 
 FILE_NAME = 0
 """The level of a file's own name. Folders count from 1 below the root, or from -1 above the file."""
@@ -17,24 +17,28 @@ WHOLE_NAME = Span(1, -1)
 
 
 class Place(NamedTuple):
-    """Where a field is. span: the parts of the name at this level, or its characters; None for a whole folder."""
+    """Where a field is. span: the parts of the name at this level, or its characters; None for a whole folder.
+
+    below: only the images in this folder have the field, as in `test/name:1`.
+    """
 
     level: int
     span: Span | None = None
     counts_characters: bool = False
+    below: str = ""
 
     @classmethod
     def parse(cls, name: str) -> Self | None:
         """The place of a field with this name; None for the name of something else. Raises ValueError."""
         if not (found := PATH_FIELD.fullmatch(name)):
             return None
-        level = int(found[1] or FILE_NAME)
-        if found[3] is None:
-            return cls(level, None if level else WHOLE_NAME)
-        return cls(level, Span.parse(found[3]), bool(found[2]))
+        below, folder, characters, span = found.groups()
+        level = int(folder or FILE_NAME)
+        whole = None if level else WHOLE_NAME
+        return cls(level, whole if span is None else Span.parse(span), bool(characters), below)
 
     def __str__(self) -> str:
-        name = f"folder{self.level}" if self.level else "name"
+        name = self.below + (f"folder{self.level}" if self.level else "name")
         if self.counts_characters:
             return f"{name}:chars{self.span}"
         return f"{name}:{self.span}" if self.span and (self.level or self.span != WHOLE_NAME) else name
@@ -50,6 +54,8 @@ class PathValues:
     def at(self, place: Place) -> list[str]:
         """One value for each path; empty where it has no such folder or part."""
         names, span = self._names(place.level), place.span
+        if start := normalize("NFC", place.below).split("/")[:-1]:
+            names = [name if path[: len(start)] == start else "" for name, path in zip(names, self.paths, strict=True)]
         if span is None:
             return names
         if place.counts_characters:
@@ -57,7 +63,7 @@ class PathValues:
         else:
             pieces = self.parts(place.level)
         texts = {name: span.text(name, own) for name, own in pieces.items()}
-        return [texts[name] for name in names]
+        return [texts.get(name, "") for name in names]
 
     def parts(self, level: int) -> dict[str, Places]:
         """Where the parts of each name at a level are."""

@@ -1,0 +1,114 @@
+"""Names fields that may deserve a role which the reading has not given them. It only advises."""
+
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+
+from quorate.orchestrator.discovery.columns import divide_alike
+from quorate.orchestrator.discovery.decision import Decision
+from quorate.orchestrator.discovery.field_list import class_answers, values_of
+from quorate.orchestrator.discovery.fields import (
+    DIGIT,
+    MOST,
+    MOST_CLASSES,
+    ColumnField,
+    Field,
+    PathField,
+    class_candidates,
+)
+from quorate.orchestrator.discovery.options import Option, either
+from quorate.orchestrator.formatting import counted
+from quorate.workers.data.field_values import are_marks
+from quorate.workers.data.part_names import part_named, parts_of
+from quorate.workers.data.table_columns import is_group_name
+
+
+def role_advice(decision: Decision) -> list[str]:
+    """Warnings, each with the option that follows it."""
+    return [
+        *_unused_labels(decision),
+        *_unread_with_classes(decision),
+        *_unused_split(decision),
+        *_words_beside_flags(decision),
+    ]
+
+
+def _unread_with_classes(decision: Decision) -> Iterator[str]:
+    """A warning if a part of the split is not read, although another field has the same classes for its images."""
+    files, images = decision.files, decision.trial.images
+    read, classes = {i for i in files.places(images.paths) if i is not None}, set(images.classes)
+    if files.choices.names_classes or len(read) == len(files.tree.images):
+        return
+    for split in (field for field in files.fields if isinstance(field, PathField) and field.gives_split):
+        unread = [i for i, value in enumerate(split.values) if i not in read and part_named(value)]
+        first, second = (_field_with(classes, places, files.fields) for places in (list(read), unread))
+        if first and second:
+            option = Option(roles={"class": tuple(dict.fromkeys([first.name, second.name])), "split": (split.name,)})
+            count = counted(len(unread), "unread image")
+            yield f"{second.name} has these classes for {count}; to read them, add {option}"
+            return
+
+
+def _field_with(classes: set[str], places: Sequence[int], fields: Sequence[Field]) -> Field | None:
+    """The first field that has several of these classes, and hardly anything else, for some images."""
+    for field in fields:
+        known = [value for place in places if (value := field.values[place]) in classes]
+        if len(set(known)) > 1 and len(known) >= MOST * len(places):
+            return field
+    return None
+
+
+def _unused_labels(decision: Decision) -> Iterator[str]:
+    """A warning if folders were preselected, although a table says other things about most images, or more."""
+    files, images = decision.files, decision.trial.images
+    if decision.trial.reading.name != "folder" or files.choices.names_classes:
+        return
+    columns = [field for field in class_candidates(files.fields) if isinstance(field, ColumnField)]
+    columns = [field for field in columns if field.column and not is_group_name(field.title)]
+    columns = [field for field in columns if not field.join.matches or not field.written.startswith("../")]
+    taken = {name.rpartition(":")[2] for names in files.choices.roles.values() for name in names}
+    columns = [field for field in columns if field.title not in taken]
+    values, labels = values_of(columns, images, files), images.labels.tolist()
+    agreeing = [field for field, own in zip(columns, values, strict=True) if _agrees(own, labels)]
+    if not agreeing:
+        titles = {field.title for field, own in zip(columns, values, strict=True) if 2 * own.count("") <= len(own)}
+        columns = [field for field in columns if field.title in titles]
+        if answers := class_answers(columns):
+            yield f"the classes come from the paths, but a table may have them; if so, add {either(answers)}"
+
+
+def _unused_split(decision: Decision) -> Iterator[str]:
+    """A warning if the reading has no split, although a field divides its images into parts such as train and test."""
+    files, images = decision.files, decision.trial.images
+    if images.parts or images.splits or files.choices.names_split:
+        return
+    fields = [field for field in files.fields if len(field.counts) <= MOST_CLASSES and parts_of(field.counts)]
+    fields = [replace(field, values=own) for field, own in zip(fields, values_of(fields, images, files), strict=True)]
+    if best := max((own for own in fields if own.gives_split), key=lambda own: own.counts.total(), default=None):
+        count = sum(best.counts[value] for value in parts_of(best.counts))
+        option = Option(roles={"split": (best.name,)})
+        yield f"the data give a split of {counted(count, 'image')}; to keep it, add {option}"
+        return
+    used = {*images.domains, *images.classes}
+    for field in (own for own in fields if isinstance(own, PathField) and not own.span and len(own.counts) > 1):
+        for value in (value for value in field.counts if part_named(value) == "test" and value not in used):
+            option = Option(roles={"test": (f"{field.name}={value}",)})
+            yield f"the images in the folder {value} are trained on too; exclude it, or test on them with {option}"
+            return
+
+
+def _words_beside_flags(decision: Decision) -> Iterator[str]:
+    """A warning if columns with 0 and 1 were preselected as several labels, although another column has words."""
+    files, params = decision.files, decision.trial.reading.params
+    if "label_columns" not in params or "one_hot" in params or files.choices.names_classes:
+        return
+    columns = [
+        own for own in class_candidates(files.fields) if isinstance(own, ColumnField) and not are_marks(own.counts)
+    ]
+    if answers := class_answers([own for own in columns if not any(map(DIGIT.search, own.counts))]):
+        yield f"the columns with 0 and 1 are taken as labels; if another has the classes, add {either(answers)}"
+
+
+def _agrees(values: Sequence[str], labels: Sequence[int]) -> bool:
+    """Whether a column divides the images as their classes do, as far as it has values for them."""
+    known = [i for i, value in enumerate(values) if value]
+    return divide_alike([values[i] for i in known], [labels[i] for i in known]) and 2 * len(known) >= len(values)
