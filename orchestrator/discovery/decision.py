@@ -11,7 +11,7 @@ from pathlib import Path
 from quorate.orchestrator.discovery.columns import divide_alike
 from quorate.orchestrator.discovery.doubts import STRAY, Doubt
 from quorate.orchestrator.discovery.field_list import class_answers, values_of
-from quorate.orchestrator.discovery.fields import Field, PathField, class_candidates
+from quorate.orchestrator.discovery.fields import ColumnField, Field, PathField, class_candidates
 from quorate.orchestrator.discovery.files import Files
 from quorate.orchestrator.discovery.options import Answer, Option, Question, either
 from quorate.orchestrator.discovery.reading import Choices, Reading
@@ -146,7 +146,13 @@ def _rivals(decision: Decision) -> list[Field]:
     labels, candidates = images.labels.tolist(), class_candidates(decision.files.fields)
     values = values_of(candidates, images, decision.files)
     pairs = zip(candidates, values, strict=True)
-    return [field for field, own in pairs if not divide_alike(own, labels) or len(field.counts) > len(set(own))]
+    return [
+        field
+        for field, own in pairs
+        if not divide_alike(own, labels)
+        or len(field.counts) > len(set(own))
+        or (isinstance(field, ColumnField) and field.counts.total() > len(own))
+    ]
 
 
 def _in_old_encoding(error: DataError, source: Path, choices: Choices, cache: Path, *, is_site: bool) -> Decision:

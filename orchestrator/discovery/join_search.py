@@ -98,7 +98,7 @@ class JoinSearch:
         return None
 
     def _columns(self) -> Iterator[tuple[Sheet, int]]:
-        sheets = (sheet for sheet in self._sheets if len(sheet.rows) > 1)
+        sheets = (sheet for sheet in self._sheets if sheet.rows)
         for sheet in sheets:
             titles = list(map(plain, sheet.rows[0]))
             if self._key and plain(self._key) in titles:
@@ -110,7 +110,7 @@ class JoinSearch:
         cells = sample(sheet.values(column))
         named = {found[0]: cell for cell in cells if cell and (found := index.named(cell))}
         are_numbers = all(map(str.isdecimal, named.values()))
-        if len(named) < max(2, (NEARLY_ALL * (len(cells) - 1) if are_numbers else len(cells) / 50)):
+        if len(named) < max(min(2, len(cells)), (NEARLY_ALL * (len(cells) - 1) if are_numbers else len(cells) / 50)):
             return
         if lists_folders(replace(sheet, rows=sheet.rows[1:], path=column), index):
             return
@@ -130,7 +130,7 @@ class JoinSearch:
             is_part = (may_be_part or are_words) and is_unique and len(shared) >= NEARLY_ALL * (len(keys) - join.header)
             share = sum(key in keys for key in target.some) / len(target.some)
             fits = share >= SOME and (are_words or likeness >= (SOME if is_named and is_unique else NEARLY_ALL))
-            above = None if is_unique or not fits else _folder_above(sheet, column, target, targets)
+            above = None if len(keys) == len(cells) or not fits else _folder_above(sheet, column, target, targets)
             if above:
                 title = (sheet.rows[0] if join.header else sheet.header)[above[0]]
                 join = join.model_copy(update={"key": (title, *join.key), "matches": f"{above[1]}+{target.name}"})
@@ -180,7 +180,7 @@ def _folder_above(sheet: Sheet, key: int, target: Target, targets: Sequence[Targ
 
 def _only_counts_rows(sheet: Sheet, column: int) -> bool:
     """Whether a column is the index that pandas writes, beside a real id."""
-    title, first = sheet.values(column)[:2]
+    title, first, *_ = *sheet.values(column), ""
     return bool(INDEX_NAME.fullmatch(title)) and first.isdecimal() and len(sheet.header) > 2
 
 

@@ -36,7 +36,7 @@ def _unread_with_classes(decision: Decision) -> Iterator[str]:
     """A warning if a part of the split is not read, although another field has the same classes for its images."""
     files, images = decision.files, decision.trial.images
     read, classes = {i for i in files.places(images.paths) if i is not None}, set(images.classes)
-    if files.choices.names_classes or len(read) == len(files.tree.images):
+    if files.choices.names_classes or "skip" in files.choices.roles or len(read) == len(files.tree.images):
         return
     for split in (field for field in files.fields if isinstance(field, PathField) and field.gives_split):
         unread = [i for i, value in enumerate(split.values) if i not in read and part_named(value)]

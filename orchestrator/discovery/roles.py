@@ -165,8 +165,15 @@ class Roles:
     def _with_other_fields(self, reading: Reading, family: Family | None) -> Reading:
         """A rule of `groups` finds the row of every file with its name, so also of a copy in another folder."""
         rules, others = list[Any](rule.model_dump() for rule in self._chosen.neighbours), list[Chosen]()
+        is_by_folder = any("/" in own.written and not own.columns for own in self._chosen.of("group"))
         for own in (own for own in self._chosen.all if not self._is_in(family, own)):
-            if own.role == "group" and len(own.fields) == 1 and own.columns and (rule := own.columns[0].rule):
+            if (
+                own.role == "group"
+                and len(own.fields) == 1
+                and not is_by_folder
+                and own.columns
+                and (rule := own.columns[0].rule)
+            ):
                 rules.append(rule.model_dump(mode="json", exclude_none=True))
             else:
                 others.append(own)

@@ -114,7 +114,9 @@ def _with_folders(sheet: Sheet, index: ImageIndex) -> Sheet:
 
     named = [i for i, name in enumerate(sheet.header) if name and i != sheet.path]
     columns = [i for i in named if is_mostly(index.named(path_of(row, [i])) for row in rows)]
-    if not (columns and is_mostly(path_of(row, columns) in index.images for row in rows)):
+    choices = [*([i] for i in columns), columns]
+    columns = next((own for own in choices if is_mostly(path_of(row, own) in index.images for row in rows)), [])
+    if not columns:
         return sheet
     whole = [[path_of(row, columns) if i == sheet.path else cell for i, cell in enumerate(row)] for row in sheet.rows]
     return replace(sheet, rows=whole, folders=tuple(sheet.header[i] for i in columns))

@@ -49,13 +49,11 @@ class Family(NamedTuple):
 
     @property
     def has_labels_with_spaces(self) -> bool:
-        """Whether some lines of `path label` have further words."""
+        """Whether some lines of `path label` have further words. A few short lines only lack a third cell."""
         sheets = (columns.whole for columns, _ in self.members if not columns.whole.has_header)
-        return any(
-            min(map(len, sheet.rows)) == 2 < max(map(len, sheet.rows))
-            for sheet in sheets
-            if sheet.file.suffix != ".csv"
-        )
+        lengths = [list(map(len, sheet.rows)) for sheet in sheets if sheet.file.suffix != ".csv"]
+        uneven = (own for own in lengths if min(own) == 2 < max(own))
+        return any(own[0] < max(own) or 4 * own.count(2) > len(own) for own in uneven)
 
 
 class TableSearch:
@@ -216,9 +214,12 @@ def _stem(path: str) -> str:
 
 
 def _has_classes(level: Level, rows: Sequence[Row]) -> bool:
-    """Whether the folders of a level only sort the images by their labels."""
+    """Whether the folders of a level only sort the images by their labels, which the table may correct."""
     pairs = {(name, row.label) for name, row in zip(level.names, rows, strict=True)}
-    return role(level, None) == "owner" and not level.names_owners and len(pairs) == len(level.distinct)
+    are_labels = len(pairs) == len(level.distinct) or all(
+        (name, name) in pairs and not name.isdecimal() for name in level.distinct
+    )
+    return role(level, None) == "owner" and not level.names_owners and are_labels
 
 
 def _score(columns: Columns, rows: Sequence[Row], levels: Sequence[Level], *, has_fields: bool) -> float:

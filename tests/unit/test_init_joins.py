@@ -358,3 +358,32 @@ def test_a_folder_test_beside_the_classes_is_warned_of() -> None:
     photos("data/set/{c}/{p}{i}.png")
     photos("data/set/test/{c}/{i}.png")
     assert "are trained on too; exclude it, or test on them with --role test=folder2=test" in found("data").said
+
+
+def test_a_class_in_the_name_of_a_table_does_not_limit_it() -> None:
+    photos("data/{c}/P{p}_{i}.png", i="ab")
+    table("data/cat_study.csv", "id,fold", *(f"P{p},{p % 3}" for p in range(1, 7)))
+    assert len(_with("--role class=folder1 --role test=fold=1").files("test")) == 2 * 2 * 2
+
+
+@pytest.mark.parametrize("key", ["P{p}", "P{p}_a.png"])
+def test_the_rows_of_missing_images_do_not_label_those_of_another_owner(key: str) -> None:
+    photos("data/berlin/P{p}_a.png", p=[1, 2])
+    photos("data/paris/P{p}_a.png")
+    for city in ("berlin", "paris"):
+        texts(f"data/{city}/l.json", json.dumps(dict.fromkeys(expand(key), city)))
+    labels = _labels(_with("--role class=berlin/l.json:value --role class=paris/l.json:value"))
+    assert len(labels) == 8 and all(path.startswith(city) for path, city in labels.items())
+
+
+def test_one_short_line_does_not_join_the_columns_of_a_list() -> None:
+    photos("data/{name}", name=TRUTH)
+    texts("data/l.txt", _lines("{name} {pet} s{n}").replace(" s7", ""))
+    assert _labels(_with("--role class=column2")) == TRUTH
+
+
+def test_class_folders_that_a_table_corrects_are_no_owners() -> None:
+    photos("data/{c}/{c}{i}.png")
+    table("data/l.csv", "file,label", "{c}{i}.png,{c}", "{c}4.png,dog", i=range(4))
+    result = found("data")
+    assert (result.images.class_counts().tolist(), result.images.clients) == ([4, 6], ())

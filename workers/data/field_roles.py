@@ -149,9 +149,10 @@ class _Reader:
         return ["/".join(keys) if all(keys) and path in self._found else "" for path, *keys in rows]
 
     def _keys(self, name: str) -> list[str]:
-        """Folders count as they are spelled. If the rows of an image name several groups, these become one."""
+        """Folders alone count as spelled. If the rows of an image name several groups, these become one."""
         if not table_of(name, self._tables):
-            return list(map(reading if name.startswith("folder") else words, self._values.of(name)))
+            is_folder = name.startswith("folder") and len(self._roles["group"]) == 1
+            return list(map(reading if is_folder else words, self._values.of(name)))
         keys = [sorted(filter(None, map(value_of, own))) or [""] for own in self._values.all_of(name)]
         sets = DisjointSets((own[0], other) for own in keys for other in own[1:])
         return [sets.root(own[0]) for own in keys]

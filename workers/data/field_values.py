@@ -70,9 +70,9 @@ class FieldValues:
 
 
 def _marked(titles: Sequence[str], cells: Sequence[str]) -> str:
-    """The columns that say yes. A row that says no to all is a class too, unlike an empty one."""
+    """The columns that say yes. A row that says no to all is a class too, unlike one with empty cells."""
     names = [title for title, cell in zip(titles, cells, strict=True) if MARKS[cell.lower()]]
-    return " and ".join(names) or ("none of these" if any(cells) else "")
+    return " and ".join(names) or ("none of these" if all(cells) else "")
 
 
 def are_marks(cells: Collection[str]) -> bool:

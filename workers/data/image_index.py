@@ -62,9 +62,15 @@ class ImageIndex:
             self._named[text] = self.candidates(text, {})
         return self._named[text]
 
+    @cached_property
+    def _folder_keys(self) -> set[str]:
+        return {_folder_key(name) for path in self.images for name in path.split("/")[:-1]}
+
     def completed(self, text: str, folders: Sequence[str]) -> str:
         """The path of the one image with this name below these folders. Without any, a text that names none."""
         wanted = set(map(_folder_key, folders))
+        if "val" in wanted and "val" not in self._folder_keys:  # validation images often lie among those for training
+            wanted = wanted - {"val"} | {"train"}
         names = (self._by_key[key] for key in _spellings(text) if key in self._by_key)
         found = [path for path in next(names, []) if wanted <= set(map(_folder_key, path.split("/")[:-1]))]
         return found[0] if len(found) == 1 else text if found else f"{text} in {' and '.join(folders)}"

@@ -1,11 +1,8 @@
 """Joins a table to the images under a root. A row names an image, or a value of a field, such as a patient's folder."""
 
-import os
 from collections import defaultdict
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
-from functools import cache
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from pathlib import Path
-from posixpath import dirname
 from typing import Annotated, Literal, NamedTuple, Self
 
 from pydantic import AfterValidator, BeforeValidator, model_validator
@@ -19,10 +16,10 @@ from quorate.workers.data._group_rules import as_tuple
 from quorate.workers.data.image_index import ImageIndex, shared_folders
 from quorate.workers.data.layouts import matching_files
 from quorate.workers.data.name_words import stem, words
-from quorate.workers.data.part_names import parts_within
 from quorate.workers.data.path_fields import PATH_FIELD
 from quorate.workers.data.path_patterns import Fields
 from quorate.workers.data.table_columns import column_indices, plain
+from quorate.workers.data.table_scope import ImagesByKey, of_own_folder, of_own_part
 
 
 class Join(Frozen):
@@ -108,11 +105,13 @@ class JoinedTable:
         rows = defaultdict[str, list[Row]](list)
         for row in self._read(file, next(iter(fields.values()), file.stem)):
             rows[row.key].append(row)
-        images = {key: self._images(key) for key in rows}
-        meant = images
+        images: ImagesByKey = {key: self._images(key) for key in rows}
+        own = meant = images
         if not self.join.matches or PATH_FIELD.fullmatch(self.join.matches):
-            meant = _meant(images, Path(os.path.relpath(file, self._index.root)).as_posix(), fields)
-        for key, found in images.items():
+            own = of_own_folder(images, file, self._index.root, fields)
+            meant = of_own_part(own, file, self._index.root, fields)
+        for key, named in images.items():
+            found = named if len(named) == 1 and has_folders(key) else own[key]
             paths = meant[key] if self.join.matches or len(found) > 1 else found
             if found and len(paths) != 1 and not self.join.matches:
                 self.ambiguous.append(key)
@@ -168,28 +167,13 @@ def numbered(width: int) -> list[str]:
     return [f"column{number + 1}" for number in range(width)]
 
 
-def _meant(images: dict[str, Sequence[str]], table: str, fields: Fields) -> dict[str, Sequence[str]]:
-    """The images of each key. If keys begin anew in each folder, a table means those beside it, or named like it."""
-    parts = parts_within(fields.get("split", "")) or parts_within(table)
-    name = f" {words(Path(table).stem)} {words(' '.join(fields.values()))} "
-    tests: list[Callable[[str], object]] = [
-        lambda folder: f"{folder}/".startswith(f"{dirname(table)}/") and folder,
-        lambda folder: any(parts_within(own) == parts for own in folder.split("/") if parts),
-        lambda folder: any(
-            f" {words(own)} " in name for own in folder.split("/") if words(own) and (fields or not own.isdecimal())
-        ),
-    ]
-    for test in map(cache, tests):
-        fewer = {key: [path for path in paths if test(dirname(path))] for key, paths in images.items()}
-        repeated = sum(0 < len(fewer[key]) < len(paths) for key, paths in images.items())
-        if repeated > sum(bool(paths) and not fewer[key] for key, paths in images.items()):
-            images = dict(fewer)
-    return images
+def has_folders(key: str) -> bool:
+    """Whether a key is a path, and not a bare name."""
+    return "/" in key or "\\" in key
 
 
 def _closest(rows: list[Row], path: str) -> list[Row]:
     """The rows that have most of an image's folders. The others are about missing files with the same name."""
     shared = [shared_folders(row.key.replace("\\", "/").split("/")[:-1], path) for row in rows]
     most = max(shared)
-    is_bare = [not {"/", "\\"}.intersection(row.key) for row in rows]
-    return [row for row, count, bare in zip(rows, shared, is_bare, strict=True) if bare or count or not most]
+    return [row for row, count in zip(rows, shared, strict=True) if count or not (most and has_folders(row.key))]
