@@ -136,7 +136,7 @@ def _row(field: Field, role: str, root: Path) -> Row:
         return row
     if not field.column:
         return row._replace(table=LISTS, title=row.name)
-    join = f", where {field.join}" if field.join.matches else ""
+    join = f", assuming that {field.join}" if field.join.matches else ""
     return row._replace(table=plain(below(field.table, root)), title=plain(field.title), join=plain(join))
 
 

@@ -43,15 +43,16 @@ def _kinds(paths: Sequence[str], read: Collection[str] | None) -> frozenset[tupl
 
 
 def _below(parent: str, paths: Sequence[str], read: Collection[str] | None) -> list[_Branch]:
-    """A branch for each folder in a parent. If there are many, those of one kind share a branch."""
+    """A branch for each folder in a parent. Many folders of one kind share a branch."""
     folders, names = defaultdict(list), defaultdict(list)
     for path in paths:
         name, slash, _ = path[len(parent) :].partition("/")
         folders[name if slash else ""].append(path)
     loose = [_Branch(parent, (), folders.pop(""))] if "" in folders else []
     for name, own in folders.items():
-        names[_kinds(own, read), name if len(folders) <= MOST_NAMES else ""].append(name)
-    return [_Branch(parent, own, [path for name in own for path in folders[name]]) for own in names.values()] + loose
+        names[_kinds(own, read)].append(name)
+    lines = [line for own in names.values() for line in ([own] if len(own) > MOST_NAMES else [[name] for name in own])]
+    return [_Branch(parent, own, [path for name in own for path in folders[name]]) for own in lines] + loose
 
 
 def _line(branch: _Branch, read: Collection[str] | None) -> str:

@@ -2,7 +2,10 @@
 
 import re
 from collections.abc import Collection, Sequence
+from pathlib import Path
+from statistics import mode
 
+from quorate.orchestrator.discovery.levels import layout_of, levels_of
 from quorate.workers.data.path_patterns import PathPattern
 
 ANY_DEPTH = "**/*"
@@ -18,15 +21,26 @@ def without_roles(pattern: str, roles: Collection[str]) -> str:
     return re.sub(r"(?<![^/])\0+(?![^/])", "*", pattern).replace("\0", "")
 
 
-def widened(layout: str, paths: Sequence[str], share: float) -> str:
+def commonest_layout(root: Path, paths: Sequence[str]) -> str:
+    """The layout of the paths with the commonest depth. Its only role is the split, if folders give one."""
+    if not paths:
+        return ANY_DEPTH
+    depth = mode(path.count("/") for path in paths)
+    return layout_of(levels_of(root, [path for path in paths if path.count("/") == depth]), {})
+
+
+def widened(layout: str, paths: Sequence[str], share: float, other: str) -> str:
     """A preselected layout, changed so that it finds this share of some paths.
 
     It then takes deeper images too. If that is not enough, only its split stays.
+    other: the layout of most of these paths, in case they lie elsewhere.
     """
     folders, _, name = layout.rpartition("/")
     deeper = layout if "**" in layout else f"{folders}/**/{name}".removeprefix("/")
     up_to_split = re.match(r".*\{(split|part)\}/|", layout)
-    choices = [layout, deeper, f"{up_to_split[0] if up_to_split else ''}{ANY_DEPTH}"]
+    choices = [layout, deeper, f"{up_to_split[0] if up_to_split else ''}{ANY_DEPTH}", other]
+    if 2 * sum(own is not None for own in map(PathPattern(layout).match, paths)) < len(paths) and "{split}" in other:
+        choices.insert(1, other)
     counts = [sum(own is not None for own in map(PathPattern(text).match, paths)) for text in choices]
     fitting = (text for text, count in zip(choices, counts, strict=True) if count and count >= share * max(counts))
     return next(fitting, ANY_DEPTH)

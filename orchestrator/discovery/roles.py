@@ -13,7 +13,7 @@ from quorate.orchestrator.discovery.chosen_fields import Chosen, ChosenFields
 from quorate.orchestrator.discovery.columns import Columns, divide_alike
 from quorate.orchestrator.discovery.files import Files
 from quorate.orchestrator.discovery.folders import SMALL_SHARE, is_unlabelled_test, reading_of
-from quorate.orchestrator.discovery.layout_roles import widened, without_roles
+from quorate.orchestrator.discovery.layout_roles import ANY_DEPTH, commonest_layout, widened, without_roles
 from quorate.orchestrator.discovery.reading import COLUMN_OF, Reading
 from quorate.orchestrator.discovery.tables import Family
 from quorate.schemas.errors import DataError
@@ -133,12 +133,13 @@ class Roles:
         if not classes:
             return layout
         paths = [path for path, name in zip(files.tree.images, self._chosen.values("class"), strict=True) if name]
+        other = without_roles(commonest_layout(files.tree.root, paths), cleared)
+        other = ANY_DEPTH if self._chosen.of("split", *PARTS) else other
         if any(own.columns for own in classes):
-            return [widened(layout[0], paths, 1.0)]
-        has_split = bool(self._chosen.of("split", *PARTS))
-        return [
-            widened(layout[0], [path for path in paths if has_split or not is_unlabelled_test(path)], 1 - SMALL_SHARE)
-        ]
+            return [widened(layout[0], paths, 1.0, other)]
+        if not self._chosen.of("split", *PARTS):
+            paths = [path for path in paths if not is_unlabelled_test(path)]
+        return [widened(layout[0], paths, 1 - SMALL_SHARE, other)]
 
     def _taken(self, layout: Sequence[str]) -> Iterator[str]:
         """The roles of a layout whose values now have another role. Raises DataError if these are the classes."""

@@ -17,7 +17,8 @@ from quorate.orchestrator.discovery.folders import (
     without_usual_layout,
 )
 from quorate.orchestrator.discovery.huggingface import huggingface_reading
-from quorate.orchestrator.discovery.levels import Level, layout_of, levels_of
+from quorate.orchestrator.discovery.layout_roles import commonest_layout
+from quorate.orchestrator.discovery.levels import Level
 from quorate.orchestrator.discovery.masks import masks_among
 from quorate.orchestrator.discovery.options import Answer, Option, Question
 from quorate.orchestrator.discovery.reading import Choices, Reading
@@ -95,17 +96,15 @@ def _chosen(files: Files) -> Reading:
             if files.choices.layout
             else next(filterfalse(_has_parts_as_classes, _ranked(_by_folders(files.tree))), None)
         )
-    layout = best.params["layout"] if best else files.choices.layout or [_without_any_class(files)]
+    layout = (
+        best.params["layout"]
+        if best
+        else files.choices.layout or [commonest_layout(files.tree.root, files.tree.images)]
+    )
     reading = roles.of_folders(layout, family if family and (files.is_table or _has_other_roles(family)) else None)
     if best and "exclude" in best.params:  # folders of images without a label
         return reading.changed({"exclude": best.params["exclude"]}, *best.notes)
     return reading
-
-
-def _without_any_class(files: Files) -> str:
-    """The layout of most images, with their split if folders give one."""
-    paths = [path for path in files.tree.images if path.count("/") == files.paths.depths[0]]
-    return layout_of(levels_of(files.tree.root, paths), {})
 
 
 def _has_other_roles(family: Family) -> bool:

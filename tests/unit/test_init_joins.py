@@ -387,3 +387,10 @@ def test_class_folders_that_a_table_corrects_are_no_owners() -> None:
     table("data/l.csv", "file,label", "{c}{i}.png,{c}", "{c}4.png,dog", i=range(4))
     result = found("data")
     assert (result.images.class_counts().tolist(), result.images.clients) == ([4, 6], ())
+
+
+def test_classes_in_another_folder_than_the_preselected_one_keep_their_split() -> None:
+    photos("data/{o}/{k}/{p}{i}.png", k="xy")
+    photos("data/set/{s}/{c}/{i}.png")
+    result = _with("--role class=set/folder3")
+    assert (result.images.classes, len(result.images), len(result.files("test"))) == (PETS, 20, 10)
