@@ -32,7 +32,7 @@ EXAMPLES = """\b
 --role group=name:1..-2        or all parts but the last
 --role group=neighbours:20     blocks of 20 running numbers are one scene
 --role group=a/name:1 --role group=b/name:2    each folder has its own names
---role owner=                  there are no owners
+--role owner=                  there are no owners; also for group and split
 --role test=fold=1,2           test on these values, and train on the rest
 --role skip=label=N/A          leave out the images with these values"""
 

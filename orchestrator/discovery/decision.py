@@ -78,16 +78,25 @@ def _decided(files: Files, cache: Path, *, is_site: bool, may_exclude: bool = Tr
     except DataError as e:
         _name_tables(e, files)
         raise
-    if doubts := [doubt for doubt in decision.trial.doubts if _needs_answer(doubt, decision)]:
-        answers = [answer for doubt in doubts for answer in _cures(doubt, decision)]
-        if answers and answers[0][0].exclude and may_exclude and _largest_has_all(decision.trial.images):
-            fewer = Files(files.source, answers[0][0].added_to(files.choices))
-            decision = _decided(fewer, cache, is_site=is_site, may_exclude=False)
-            return _with_note(decision, f"{answers[0][1]} is read, because {doubts[0].text}")
+    doubts = [doubt for doubt in decision.trial.doubts if _needs_answer(doubt, decision)]
+    curable = doubts or _strays(decision)
+    answers = [answer for doubt in curable for answer in _cures(doubt, decision)]
+    if answers and answers[0][0].exclude and may_exclude and _largest_has_all(decision.trial.images):
+        fewer = Files(files.source, answers[0][0].added_to(files.choices))
+        decision = _decided(fewer, cache, is_site=is_site, may_exclude=False)
+        return _with_note(decision, f"{answers[0][1]} is read, because {curable[0].text}")
+    if doubts:
         answers += [(insisting(decision.trial.reading), "the same reading, in spite of this")]
         distinct = {str(option): (option, gives) for option, gives in answers}
         raise DoubtfulReading(decision, [_without_advice(doubt.text) for doubt in doubts], list(distinct.values()))
     return decision
+
+
+def _strays(decision: Decision) -> list[Doubt]:
+    """A few pictures that were preselected as an owner stay out also if the user names the field of the classes."""
+    choices = decision.files.choices
+    are_chosen = choices.layout or choices.roles.keys() & {"owner", "domain"}
+    return [] if are_chosen else [doubt for doubt in decision.trial.doubts if doubt.kind == "stray"]
 
 
 def _largest_has_all(images: Images) -> bool:

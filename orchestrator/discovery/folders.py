@@ -98,6 +98,8 @@ def without_usual_layout(reading: Reading) -> Reading:
     domains = {image.domain for image in usual.images} - {NO_DOMAIN, *usual.splits}
     if len(domains) > max(1, len(reading.owners)):  # the folders of a cross-validation, for example
         return reading
+    if all(part_named(image.domain) in ("val", "test") for image in usual.images):  # all would be held out
+        return reading
     is_same = _labels(usual) == _labels(list_layout(root, layout, exclude))
     return replace(reading, params=params) if is_same else reading
 

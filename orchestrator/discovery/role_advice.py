@@ -13,12 +13,13 @@ from quorate.orchestrator.discovery.fields import (
     ColumnField,
     Field,
     PathField,
+    below,
     class_candidates,
 )
 from quorate.orchestrator.discovery.options import Option, either
 from quorate.orchestrator.formatting import counted
 from quorate.workers.data.field_values import are_marks
-from quorate.workers.data.part_names import part_named, parts_of
+from quorate.workers.data.part_names import part_named, parts_of, parts_within
 from quorate.workers.data.table_columns import is_group_name
 
 
@@ -85,7 +86,9 @@ def _unused_split(decision: Decision) -> Iterator[str]:
     fields = [replace(field, values=own) for field, own in zip(fields, values_of(fields, images, files), strict=True)]
     if best := max((own for own in fields if own.gives_split), key=lambda own: own.counts.total(), default=None):
         count = sum(best.counts[value] for value in parts_of(best.counts))
-        option = Option(roles={"split": (best.name,)})
+        tables = _test_table(best, decision)
+        count += sum(tables.values())
+        option = Option(roles={"split": (best.name, *tables)})
         yield f"the data give a split of {counted(count, 'image')}; to keep it, add {option}"
         return
     used = {*images.domains, *images.classes}
@@ -94,6 +97,16 @@ def _unused_split(decision: Decision) -> Iterator[str]:
             option = Option(roles={"test": (f"{field.name}={value}",)})
             yield f"the images in the folder {value} are trained on too; exclude it, or test on them with {option}"
             return
+
+
+def _test_table(split: Field, decision: Decision) -> dict[str, int]:
+    """The table for the test beside the train and val of a fold, with the number of its images; or none."""
+    files = decision.files
+    columns = [own for own in files.fields if isinstance(own, ColumnField) and parts_within(own.table.name) == {"test"}]
+    for field, own in zip(columns, values_of(columns, decision.trial.images, files), strict=True):
+        if any(own) and not any(map(all, zip(own, split.values, strict=True))):
+            return {below(field.table, files.tree.root): sum(map(bool, own))}
+    return {}
 
 
 def _words_beside_flags(decision: Decision) -> Iterator[str]:

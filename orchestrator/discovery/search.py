@@ -103,6 +103,8 @@ def _chosen(files: Files) -> Reading:
     )
     reading = roles.of_folders(layout, family if family and (files.is_table or _has_other_roles(family)) else None)
     if best and "exclude" in best.params:  # folders of images without a label
+        unlabelled = set(masks_among(reading.dropped, best.params["exclude"]))
+        reading = replace(reading, dropped=[path for path in reading.dropped if path not in unlabelled])
         return reading.changed({"exclude": best.params["exclude"]}, *best.notes)
     return reading
 

@@ -394,3 +394,25 @@ def test_classes_in_another_folder_than_the_preselected_one_keep_their_split() -
     photos("data/set/{s}/{c}/{i}.png")
     result = _with("--role class=set/folder3")
     assert (result.images.classes, len(result.images), len(result.files("test"))) == (PETS, 20, 10)
+
+
+def test_a_fold_is_offered_with_its_test_table_and_unlabelled_images_stay_no_doubt() -> None:
+    photos("data/set/{c}/{c}{i}.png")
+    photos("data/unlabeled/{p}{i}.png")
+    for name, numbers in {"fold0_train": range(3), "fold0_val": [3], "test": [4]}.items():
+        table(f"data/{name}.txt", "", "{c}{i}.png", i=numbers)
+    option = "--role 'split=fold0_{split}.txt' --role split=test.txt"
+    assert f"a split of 10 images; to keep it, add {option}" in found("data").said
+    assert _tested(_with(option)) == {"cat4", "dog4"}
+
+
+def test_a_download_with_only_a_folder_test_is_split_as_usual() -> None:
+    photos("data/test/{c}/{p}{i}.png")
+    result = found("data")
+    assert (len(result.images), result.images.parts, result.experiment.data.hold_out) == (60, (), ())
+
+
+def test_naming_the_preselected_classes_brings_no_stray_pictures_back() -> None:
+    photos("data/set/{c}/{p}{i}.png", (8, 8), i=range(9))
+    photos("data/tool/logo/a.png")
+    assert _with("--role class=folder2").images.classes == found("data").images.classes == PETS
