@@ -138,7 +138,7 @@ def _cures(doubt: Doubt, decision: Decision) -> Iterator[Answer]:
     elif doubt.role == "owners" and doubt.kind in ("copies", "stray") and trial.reading.name == "folder":
         (largest, _), *others = Counter(trial.images.clients or trial.images.domains).most_common()
         yield (
-            Option(exclude=tuple(literal(name) for name, _ in others)),
+            Option(exclude=tuple(_highest_folder(name, decision.files.tree.images) for name, _ in others)),
             f"only {largest}" + " of these" * bool(len(trial.reading.dropped) > STRAY * len(trial.images)),
         )
     elif doubt.role == "owners":
@@ -147,6 +147,13 @@ def _cures(doubt: Doubt, decision: Decision) -> Iterator[Answer]:
         yield Option(roles={"group": ()}), "no groups; or choose a field with more values"
     else:
         yield from class_answers(_rivals(decision))
+
+
+def _highest_folder(name: str, paths: Sequence[str]) -> str:
+    """A pattern for an owner's folder that spares a deeper one with the same name, such as the class `other`."""
+    folders = (path.lower().split("/")[:-1] for path in paths)
+    levels = {own.index(name.lower()) for own in folders if name.lower() in own}
+    return f"./{'*/' * min(levels)}{literal(name)}" if len(levels) > 1 else literal(name)
 
 
 def _rivals(decision: Decision) -> list[Field]:

@@ -414,5 +414,19 @@ def test_a_download_with_only_a_folder_test_is_split_as_usual() -> None:
 
 def test_naming_the_preselected_classes_brings_no_stray_pictures_back() -> None:
     photos("data/set/{c}/{p}{i}.png", (8, 8), i=range(9))
-    photos("data/tool/logo/a.png")
+    photos("data/cat/logo/a.png")  # the class of that name stays
     assert _with("--role class=folder2").images.classes == found("data").images.classes == PETS
+
+
+@pytest.mark.parametrize("file", ["1/held.txt", "fold_1.txt", "test_1.txt"])
+def test_a_list_of_unique_names_counts_for_all_folders(file: str) -> None:
+    photos("data/{k}/x{k}{i}.png", k="01")
+    table(f"data/{file}", "", "x{k}4.png", k="01")
+    table("data/fold_0.txt", "", "x{k}3.png", k="01")
+    assert _tested(_with(f"--role test={file}")) == {"x04", "x14"}
+
+
+def test_a_table_with_the_name_of_an_owner_labels_no_other() -> None:
+    photos("data/{o}/P{p}/{i}.png", o=["Berlin", "Paris"], i="ab")
+    table("data/berlin.csv", "id,grade", *(f"P{p},{PETS[p % 2]}" for p in range(1, 7)))
+    assert set(_labels(_with("--role class=grade"))) == set(expand("Berlin/P{p}/{i}.png", i="ab"))

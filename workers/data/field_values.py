@@ -41,11 +41,12 @@ class FieldValues:
         return list(map(only_value, self.all_of(name)))
 
     def warnings(self) -> list[str]:
-        """A sentence for each table that was read and has rows for several images."""
+        """Sentences on the rows that name images but are not used."""
         return [
-            f"warning: {name}: {len(own):,} of its rows may mean several images and are not used, such as {own[0]}"
+            f"warning: {name}: {len(keys):,} of its rows {why} and are not used, such as {keys[0]}"
             for name, table in self._tables.items()
-            if (own := table.ambiguous)
+            for why, keys in (("may mean several images", table.ambiguous), ("fit only other folders", table.elsewhere))
+            if keys
         ]
 
     @cached_property

@@ -69,10 +69,10 @@ class ImageIndex:
     def completed(self, text: str, folders: Sequence[str]) -> str:
         """The path of the one image with this name below these folders. Without any, a text that names none."""
         wanted = set(map(_folder_key, folders))
-        if "val" in wanted and "val" not in self._folder_keys:  # validation images often lie among those for training
+        named = next((self._by_key[key] for key in _spellings(text) if key in self._by_key), [])
+        if len(named) == 1 and "val" in wanted - self._folder_keys:  # such images often lie among those for training
             wanted = wanted - {"val"} | {"train"}
-        names = (self._by_key[key] for key in _spellings(text) if key in self._by_key)
-        found = [path for path in next(names, []) if wanted <= set(map(_folder_key, path.split("/")[:-1]))]
+        found = [path for path in named if wanted <= set(map(_folder_key, path.split("/")[:-1]))]
         return found[0] if len(found) == 1 else text if found else f"{text} in {' and '.join(folders)}"
 
     def candidates(self, text: str, known: Fields) -> list[str]:

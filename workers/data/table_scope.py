@@ -14,7 +14,7 @@ ImagesByKey = Mapping[str, Sequence[str]]
 
 
 def of_own_folder(images: ImagesByKey, table: Path, root: Path, fields: Fields) -> ImagesByKey:
-    """The images in the table's folder, and in that of its owner, as far as it names any there."""
+    """The images in the table's folder, and in that of its owner."""
     start = f"{Path(os.path.relpath(table.parent, root)).as_posix()}/"
     images = _within(images, lambda folder: f"{folder}/".startswith(start))
     folders = {name for paths in images.values() for path in paths for name in path.split("/")[:-1]}
@@ -23,29 +23,26 @@ def of_own_folder(images: ImagesByKey, table: Path, root: Path, fields: Fields) 
 
 
 def of_own_part(images: ImagesByKey, table: Path, root: Path, fields: Fields) -> ImagesByKey:
-    """The images in `test` for a table such as `test.txt`, unless it divides the images of all folders anew."""
+    """The images in `test` for a table such as `test.txt`."""
     if not (parts := parts_within(fields.get("split", "")) or parts_within(os.path.relpath(table, root))):
         return images
-    fewer = _within(images, lambda folder: parts in map(parts_within, folder.split("/")))
-    repeated = sum(0 < len(fewer[key]) < len(paths) for key, paths in images.items())
-    only_here = sum(0 < len(fewer[key]) == len(paths) for key, paths in images.items())
-    lost = sum(bool(paths) and not fewer[key] for key, paths in images.items())
-    return fewer if repeated > min(lost, only_here) else images
+    return _within(images, lambda folder: parts in map(parts_within, folder.split("/")))
 
 
 def _owners_in_name(table: Path, folders: set[str]) -> set[str]:
-    """`berlin` for `labels_berlin.csv`, if another folder has such a table too."""
-    named = (name for name in folders if f" {words(name)} " in f" {words(table.stem)} " and not parts_within(name))
-    return {
-        words(name)
-        for name in named
-        if name in table.name
-        and any(os.path.isfile(table.parent / table.name.replace(name, other)) for other in folders - {name})
-    }
+    """`berlin` for `berlin.csv`, and for `labels_berlin.csv` if another folder has such a table too."""
+    own = f" {words(table.stem)} "
+    names = {f" {words(name)} " for name in folders if not (name.isdecimal() or parts_within(name))}
+    named = [name for name in names if name in own]
+    others = {f" {words(file.stem)} " for file in table.parent.glob(f"*{table.suffix}")} - {own} if named else set()
+    return {name.strip() for name in named if name == own or any(own.replace(name, other) in others for other in names)}
 
 
 def _within(images: ImagesByKey, is_meant: Callable[[str], bool]) -> ImagesByKey:
-    """The images in some folders; all of them if these have none."""
+    """The images in some folders, if their keys occur in other folders too. Otherwise all of them."""
     test = cache(is_meant)
     fewer = {key: [path for path in paths if test(dirname(path))] for key, paths in images.items()}
-    return fewer if any(fewer.values()) else images
+    repeated = sum(0 < len(fewer[key]) < len(paths) for key, paths in images.items())
+    only_here = sum(0 < len(fewer[key]) == len(paths) for key, paths in images.items())
+    only_elsewhere = sum(bool(paths) and not fewer[key] for key, paths in images.items())
+    return fewer if repeated > min(only_elsewhere, max(1, only_here)) else images
