@@ -1,5 +1,6 @@
 """Names fields that may deserve a role which the reading has not given them. It only advises."""
 
+from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
@@ -17,10 +18,16 @@ from quorate.orchestrator.discovery.fields import (
     class_candidates,
 )
 from quorate.orchestrator.discovery.options import Option, either
+from quorate.orchestrator.discovery.sheets import shape
 from quorate.orchestrator.formatting import counted
 from quorate.workers.data.field_values import are_marks
+from quorate.workers.data.images import Images
+from quorate.workers.data.name_words import stem
 from quorate.workers.data.part_names import part_named, parts_of, parts_within
 from quorate.workers.data.table_columns import is_group_name
+
+FEWEST_NAMES = 40
+"""Fewer names that repeat are probably views or positions, such as `left`."""
 
 
 def role_advice(decision: Decision) -> list[str]:
@@ -30,29 +37,56 @@ def role_advice(decision: Decision) -> list[str]:
         *_unread_with_classes(decision),
         *_unused_split(decision),
         *_words_beside_flags(decision),
+        *_with_the_same_names(decision.trial.images),
     ]
 
 
 def _unread_with_classes(decision: Decision) -> Iterator[str]:
     """A warning if a part of the split is not read, although another field has the same classes for its images."""
     files, images = decision.files, decision.trial.images
-    read, classes = {i for i in files.places(images.paths) if i is not None}, set(images.classes)
+    read, classes = (
+        {i for i in files.places(images.paths) if i is not None},
+        {name.lstrip("0") for name in images.classes},
+    )
     if files.choices.names_classes or "skip" in files.choices.roles or len(read) == len(files.tree.images):
         return
-    for split in (field for field in files.fields if isinstance(field, PathField) and field.gives_split):
+    for split in (field for field in files.fields if isinstance(field, PathField) and not field.span):
         unread = [i for i, value in enumerate(split.values) if i not in read and part_named(value)]
+        if not unread:
+            continue
         first, second = (_field_with(classes, places, files.fields) for places in (list(read), unread))
         if first and second:
-            option = Option(roles={"class": tuple(dict.fromkeys([first.name, second.name])), "split": (split.name,)})
+            value = split.values[unread[0]]
+            part = (
+                {"split": (split.name,)} if split.gives_split else {str(part_named(value)): (f"{split.name}={value}",)}
+            )
+            names = (second.name,) if _field_with(classes, list(read), [second]) else (first.name, second.name)
+            option = Option(roles={"class": names, **part})
             count = counted(len(unread), "unread image")
             yield f"{second.name} has these classes for {count}; to read them, add {option}"
+            return
+
+
+def _with_the_same_names(images: Images) -> Iterator[str]:
+    """A warning if most names occur in several classes or at several owners, and are more than running numbers."""
+    names = [stem(path.name) for path in images.paths]
+    if images.groups or 3 * len(set(names)) > 2 * len(names) or len(set(names)) < FEWEST_NAMES:
+        return
+    for role, values in {"owners": images.clients or images.domains, "classes": images.labels.tolist()}.items():
+        counts = Counter(name for name, _ in set(zip(names, values, strict=True)))
+        shared = [name for name in names if counts[name] > 1 and shape(name).count("0") != 1]
+        if 2 * len(shared) > len(names):
+            cure = "if they are versions of the same pictures, exclude all but one, or add --role group=name"
+            yield f"several {role} have files with the same names, such as {shared[0]}; {cure}"
             return
 
 
 def _field_with(classes: set[str], places: Sequence[int], fields: Sequence[Field]) -> Field | None:
     """The first field that has several of these classes, and hardly anything else, for some images."""
     for field in fields:
-        known = [value for place in places if (value := field.values[place]) in classes]
+        known = [
+            value for place in places if (value := field.values[place].lstrip("0")) in classes and field.values[place]
+        ]
         if len(set(known)) > 1 and len(known) >= MOST * len(places):
             return field
     return None

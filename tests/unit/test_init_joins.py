@@ -430,3 +430,18 @@ def test_a_table_with_the_name_of_an_owner_labels_no_other() -> None:
     photos("data/{o}/P{p}/{i}.png", o=["Berlin", "Paris"], i="ab")
     table("data/berlin.csv", "id,grade", *(f"P{p},{PETS[p % 2]}" for p in range(1, 7)))
     assert set(_labels(_with("--role class=grade"))) == set(expand("Berlin/P{p}/{i}.png", i="ab"))
+
+
+def test_owners_with_the_same_names_of_files_are_warned_of_unless_these_only_count() -> None:
+    photos("data/{o}/{c}/{c}{p}_{i}.png", (8, 8), i=range(4))
+    assert "several owners have files with the same names" in found("data").said
+    photos("plain/{o}/{c}/{c}{p}{i}.png", (8, 8), i=range(4))
+    assert "the same names" not in found("plain").said
+
+
+def test_unread_test_images_are_offered_also_without_a_folder_train() -> None:
+    for number in (0, 1):
+        photos(f"data/DATA/{number}/00{number}_{{p}}{{i}}.png", (8, 8))
+        photos(f"data/TEST/00{number}_{{i}}.png")
+    option = "--role class=name:1 --role test=folder1=TEST"
+    assert option in found("data").said and len(_with(option).files("test")) == 10
