@@ -23,6 +23,7 @@ _MOST_ERRORS = 10
 
 EXAMPLES = """\b
 --role class=folder2           the second level of folders has the classes
+--role class=folder-1          or the folder that holds the file
 --role class=folder1+name:1    two fields together, or columns with marks
 --role class=A --role class=B  the first field that an image has
 --role class=test/name:1       a field only of the images in that folder
@@ -34,6 +35,7 @@ EXAMPLES = """\b
 --role group=a/name:1 --role group=b/name:2    each folder has its own names
 --role owner=                  there are no owners; also for group and split
 --role test=fold=1,2           test on these values, and train on the rest
+--role val=folder1=check       the same for the validation images
 --role skip=label=N/A          leave out the images with these values"""
 
 

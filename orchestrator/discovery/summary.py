@@ -12,10 +12,12 @@ from quorate.orchestrator.discovery.leak_checks import _groups
 from quorate.orchestrator.discovery.origins import MOST_OWNERS, Origins, class_counts, unused_tables
 from quorate.orchestrator.discovery.reading import Reading
 from quorate.orchestrator.discovery.role_advice import role_advice
+from quorate.orchestrator.discovery.table_rows import images_of
 from quorate.orchestrator.discovery.trial import Trial
 from quorate.orchestrator.formatting import MOST_NAMES, counted, listed, plain
 from quorate.schemas.experiment import Data
 from quorate.workers.class_names import name_warnings
+from quorate.workers.data.file_tree import left_out
 from quorate.workers.data.images import Images, why_unreadable
 from quorate.workers.data.owners import Owners
 from quorate.workers.data.train_test_split import PARTS
@@ -34,7 +36,25 @@ def reading_lines(decision: Decision, more_warnings: Iterable[str] = ()) -> tupl
     """Where each role came from, what was left out, and the warnings."""
     trial = decision.trial
     warnings = [f"warning: {text}" for text in (*role_advice(decision), *more_warnings)]
-    return _shown([*_found(trial), *unused_tables(decision.files, trial.data), *_warnings(trial), *warnings])
+    return _shown(
+        [
+            *_found(trial),
+            *_without_a_row(decision),
+            *unused_tables(decision.files, trial.data),
+            *_warnings(trial),
+            *warnings,
+        ]
+    )
+
+
+def _without_a_row(decision: Decision) -> list[str]:
+    """A line on the images that a table of exact paths does not list. Its data set sees no other files."""
+    files, params = decision.files, decision.trial.reading.params
+    families = files.families if "file" in params and "root" not in params else ()
+    if not (family := next((own for own in families if own.file == params["file"]), None)):
+        return []
+    named = {path for columns, fields in family.members for path in images_of(columns, fields, files.tables.index)}
+    return left_out([path for path in files.tree.images if path not in named], "not in the table")
 
 
 def _shown(lines: Iterable[str]) -> tuple[str, ...]:

@@ -445,3 +445,9 @@ def test_unread_test_images_are_offered_also_without_a_folder_train() -> None:
         photos(f"data/TEST/00{number}_{{i}}.png")
     option = "--role class=name:1 --role test=folder1=TEST"
     assert option in found("data").said and len(_with(option).files("test")) == 10
+
+
+def test_images_that_a_table_of_exact_paths_lacks_are_counted() -> None:
+    photos("data/img/{name}", name=[*TRUTH, "new.png"])
+    texts("data/l.csv", "path,label\n" + _lines("img/{name},{pet}"))
+    assert "left out (not in the table): img/new.png" in found("data").said

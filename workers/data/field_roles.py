@@ -103,7 +103,7 @@ class _Reader:
             self._set("split", self._parts())
             if {fields["split"] for fields in self._found.values()} == {"train"}:
                 self.notes.append(
-                    "warning: the chosen split is not used, because only its training images have a class"
+                    "warning: the chosen split is not used, because it has only training images (name the role test)"
                 )
         if names := self._roles.get("group", ()):
             for path, group in self._of_found(reduce(_with_groups, map(self._group_keys, names))):
