@@ -1,11 +1,13 @@
-"""Takes the roles that the user gives to other fields out of a layout."""
+"""Fits patterns to the roles that the user has chosen."""
 
 import re
 from collections.abc import Collection, Sequence
 from pathlib import Path
 from statistics import mode
 
+from quorate.orchestrator.discovery.fields import PathField
 from quorate.orchestrator.discovery.levels import layout_of, levels_of
+from quorate.workers.data.path_fields import Place
 from quorate.workers.data.path_patterns import PathPattern
 
 ANY_DEPTH = "**/*"
@@ -44,3 +46,15 @@ def widened(layout: str, paths: Sequence[str], share: float, other: str) -> str:
     counts = [sum(own is not None for own in map(PathPattern(text).match, paths)) for text in choices]
     fitting = (text for text, count in zip(choices, counts, strict=True) if count and count >= share * max(counts))
     return next(fitting, ANY_DEPTH)
+
+
+def group_pattern(fields: Sequence[PathField], depths: Sequence[int]) -> str | None:
+    """The rule of `groups` for these fields together, if there is one. depths: those of the images."""
+    if any(field.name != str(Place(field.level, field.span)) or (field.level > 0 and depths[1:]) for field in fields):
+        return None
+    above = [depths[0] + 1 - field.level if field.level > 0 else -field.level for field in fields]
+    names = ["*"] * (max(above) + 1)
+    for steps, field in zip(above, fields, strict=True):
+        rest = names[-1 - steps].removeprefix("*")
+        names[-1 - steps] = f"{{group:{field.span}}}{rest}" if field.span else "{group}"
+    return "/".join(names)

@@ -1,6 +1,7 @@
 """Gives fields the roles that the user has chosen. The roles that the user has not named stay as preselected.
 
-Columns of the table that is read go into `columns`. All other fields go into the parameter `roles`.
+Columns of the table that is read go into `columns`. Groups go into `groups` if a rule can express them. All other
+fields go into the parameter `roles`.
 """
 
 from collections import Counter
@@ -11,9 +12,16 @@ from typing import Any
 
 from quorate.orchestrator.discovery.chosen_fields import Chosen, ChosenFields
 from quorate.orchestrator.discovery.columns import Columns, divide_alike
+from quorate.orchestrator.discovery.fields import PathField
 from quorate.orchestrator.discovery.files import Files
 from quorate.orchestrator.discovery.folders import SMALL_SHARE, is_unlabelled_test, reading_of
-from quorate.orchestrator.discovery.layout_roles import ANY_DEPTH, commonest_layout, widened, without_roles
+from quorate.orchestrator.discovery.layout_roles import (
+    ANY_DEPTH,
+    commonest_layout,
+    group_pattern,
+    widened,
+    without_roles,
+)
 from quorate.orchestrator.discovery.reading import COLUMN_OF, Reading
 from quorate.orchestrator.discovery.tables import Family
 from quorate.schemas.errors import DataError
@@ -164,19 +172,24 @@ class Roles:
                     yield role
 
     def _with_other_fields(self, reading: Reading, family: Family | None) -> Reading:
-        """A rule of `groups` finds the row of every file with its name, so also of a copy in another folder."""
-        rules, others = list[Any](rule.model_dump() for rule in self._chosen.neighbours), list[Chosen]()
-        is_by_folder = any("/" in own.written and not own.columns for own in self._chosen.of("group"))
+        rules, others = list[Any](), list[Chosen]()
         for own in (own for own in self._chosen.all if not self._is_in(family, own)):
-            if (
-                own.role == "group"
-                and len(own.fields) == 1
-                and not is_by_folder
-                and own.columns
-                and (rule := own.columns[0].rule)
-            ):
-                rules.append(rule.model_dump(mode="json", exclude_none=True))
+            if rule := self._group_rule(own):
+                rules.append(rule)
             else:
                 others.append(own)
-        root = {"root": self._files.tree.root} if others or len(rules) > len(self._chosen.neighbours) else {}
+        root = {"root": self._files.tree.root} if others or any(isinstance(rule, dict) for rule in rules) else {}
+        rules += [rule.model_dump() for rule in self._chosen.neighbours]
         return reading.changed({**root, **self._chosen.params(others), **({"groups": rules} if rules else {})})
+
+    def _group_rule(self, chosen: Chosen) -> str | dict[str, Any] | None:
+        """The rule of `groups` that says the same, if there is one. Users copy its pattern to `predict --per`."""
+        is_by_folder = any("/" in own.written and not own.columns for own in self._chosen.of("group"))
+        if chosen.role != "group" or is_by_folder:
+            return None
+        if chosen.columns:
+            rule = chosen.columns[0].rule if len(chosen.fields) == 1 else None
+            return rule.model_dump(mode="json", exclude_none=True) if rule else None
+        fields = [field for field in chosen.fields if isinstance(field, PathField)]
+        is_one_folder = len(fields) == 1 and fields[0].level  # a rule would miss it in deeper paths
+        return None if is_one_folder else group_pattern(fields, self._files.paths.depths)
