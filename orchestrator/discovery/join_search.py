@@ -160,7 +160,7 @@ def _sheet(file: Path, encoding: str | None, separators: Sequence[str]) -> Sheet
     table = open_table(file, lambda cells: min(3, any(cells) + sum(map(bool, cells[1:]))), encoding, 3, separators)
     rows = [cells for _, cells in table.rows()]
     below = [cells for _, cells in table.rows(table.top)] if table.top > 1 else rows
-    are_titles = all(sum(map(bool, cells)) < 2 for cells in rows[: len(rows) - len(below)])
+    are_titles = sum(sum(map(bool, cells)) > 1 for cells in rows[: len(rows) - len(below)]) < 3
     if separators == SEPARATORS and are_titles and len(set(map(len, below))) == 1 and len(below) > len(rows) / 2:
         rows = below
     if separators == [" "] and min(map(len, rows), default=0) == 2:

@@ -10,7 +10,6 @@ from posixpath import basename, dirname
 
 from quorate.orchestrator.discovery.fields import ColumnField, PathFields, below
 from quorate.orchestrator.discovery.join_search import MOST_KEYS, JoinSearch, Target
-from quorate.orchestrator.discovery.listed_columns import FRACTION
 from quorate.orchestrator.discovery.reading import Choices
 from quorate.orchestrator.discovery.side_tables import sample
 from quorate.orchestrator.discovery.table_patterns import split_patterns
@@ -30,6 +29,7 @@ FIRST_TABLES = 6
 MOST_COLUMNS = 60
 """The columns of such a table that become fields."""
 
+PROBABILITY = re.compile(r"0\.0*[1-9]")
 STARTS_WITH_PART = re.compile(r"(.*/)?\{split\}[^/]*(\.\w+)")
 
 
@@ -86,7 +86,7 @@ class JoinedFields:
     def _to_fields(
         self, table: str, search: JoinSearch, columns: Sequence[ColumnField], *, is_named: bool = False
     ) -> Join | None:
-        columns = [field for field in columns if not any(map(FRACTION.fullmatch, field.counts))]  # these are no keys
+        columns = [field for field in columns if not any(map(PROBABILITY.match, field.counts))]  # these are no keys
         targets = [Target.of(field) for field in columns if field.column and len(field.counts) > 1][: 3 * MOST_KEYS]
         numbers = {own.name: own.keys for own in targets if "".join(own.some).isdecimal()}
         if search.is_list and not parts_within(basename(table)) and (join := search.by_row_numbers(numbers)):

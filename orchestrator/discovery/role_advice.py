@@ -44,24 +44,14 @@ def role_advice(decision: Decision) -> list[str]:
 def _unread_with_classes(decision: Decision) -> Iterator[str]:
     """A warning if a part of the split is not read, although another field has the same classes for its images."""
     files, images = decision.files, decision.trial.images
-    read, classes = (
-        {i for i in files.places(images.paths) if i is not None},
-        {name.lstrip("0") for name in images.classes},
-    )
+    read, classes = {i for i in files.places(images.paths) if i is not None}, set(images.classes)
     if files.choices.names_classes or "skip" in files.choices.roles or len(read) == len(files.tree.images):
         return
-    for split in (field for field in files.fields if isinstance(field, PathField) and not field.span):
+    for split in (field for field in files.fields if isinstance(field, PathField) and field.gives_split):
         unread = [i for i, value in enumerate(split.values) if i not in read and part_named(value)]
-        if not unread:
-            continue
         first, second = (_field_with(classes, places, files.fields) for places in (list(read), unread))
         if first and second:
-            value = split.values[unread[0]]
-            part = (
-                {"split": (split.name,)} if split.gives_split else {str(part_named(value)): (f"{split.name}={value}",)}
-            )
-            names = (second.name,) if _field_with(classes, list(read), [second]) else (first.name, second.name)
-            option = Option(roles={"class": names, **part})
+            option = Option(roles={"class": tuple(dict.fromkeys([first.name, second.name])), "split": (split.name,)})
             count = counted(len(unread), "unread image")
             yield f"{second.name} has these classes for {count}; to read them, add {option}"
             return
@@ -84,9 +74,7 @@ def _with_the_same_names(images: Images) -> Iterator[str]:
 def _field_with(classes: set[str], places: Sequence[int], fields: Sequence[Field]) -> Field | None:
     """The first field that has several of these classes, and hardly anything else, for some images."""
     for field in fields:
-        known = [
-            value for place in places if (value := field.values[place].lstrip("0")) in classes and field.values[place]
-        ]
+        known = [value for place in places if (value := field.values[place]) in classes]
         if len(set(known)) > 1 and len(known) >= MOST * len(places):
             return field
     return None

@@ -191,5 +191,8 @@ class Roles:
             rule = chosen.columns[0].rule if len(chosen.fields) == 1 else None
             return rule.model_dump(mode="json", exclude_none=True) if rule else None
         fields = [field for field in chosen.fields if isinstance(field, PathField)]
-        is_one_folder = len(fields) == 1 and fields[0].level  # a rule would miss it in deeper paths
-        return None if is_one_folder else group_pattern(fields, self._files.paths.depths)
+        depths = self._files.paths.depths
+        has_deeper = any(path.count("/") > depths[0] for path in self._files.tree.images)
+        if (len(fields) == 1 and fields[0].level) or (has_deeper and any(field.level > 0 for field in fields)):
+            return None  # a rule counts from the file, so it would miss the folder in deeper paths
+        return group_pattern(fields, depths)

@@ -54,6 +54,7 @@ def _lines(template: str) -> str:
         ("l.txt", _lines("{pet}")),
         ("l.csv", "kind\n" + _lines("{pet}")),
         ("l.csv", "scan,kind\n" + _lines("x{n}.dcm,{pet}")),
+        ("l.csv", "Exported,2024\nid,kind,age\n" + _lines("{n},{pet},7")),
         ("l.csv", "Our pets;\n\nid;kind\n" + _lines("00{n};{pet}")),
     ],
     ids=lambda text: text[:20],
@@ -429,7 +430,9 @@ def test_a_list_of_unique_names_counts_for_all_folders(file: str) -> None:
 def test_a_table_with_the_name_of_an_owner_labels_no_other() -> None:
     photos("data/{o}/P{p}/{i}.png", o=["Berlin", "Paris"], i="ab")
     table("data/berlin.csv", "id,grade", *(f"P{p},{PETS[p % 2]}" for p in range(1, 7)))
-    assert set(_labels(_with("--role class=grade"))) == set(expand("Berlin/P{p}/{i}.png", i="ab"))
+    result = _with("--role class=grade")
+    assert set(_labels(result)) == set(expand("Berlin/P{p}/{i}.png", i="ab"))
+    assert "6 of its rows fit several folders, but count only for the one" in result.said
 
 
 def test_owners_with_the_same_names_of_files_are_warned_of_unless_these_only_count() -> None:
@@ -439,15 +442,21 @@ def test_owners_with_the_same_names_of_files_are_warned_of_unless_these_only_cou
     assert "the same names" not in found("plain").said
 
 
-def test_unread_test_images_are_offered_also_without_a_folder_train() -> None:
-    for number in (0, 1):
-        photos(f"data/DATA/{number}/00{number}_{{p}}{{i}}.png", (8, 8))
-        photos(f"data/TEST/00{number}_{{i}}.png")
-    option = "--role class=name:1 --role test=folder1=TEST"
-    assert option in found("data").said and len(_with(option).files("test")) == 10
-
-
 def test_images_that_a_table_of_exact_paths_lacks_are_counted() -> None:
     photos("data/img/{name}", name=[*TRUTH, "new.png"])
     texts("data/l.csv", "path,label\n" + _lines("img/{name},{pet}"))
     assert "left out (not in the table): img/new.png" in found("data").said
+
+
+def test_a_table_in_the_folder_of_each_owner_means_only_that_owner() -> None:
+    for city, patients in {"berlin": range(1, 7), "paris": range(7, 13)}.items():
+        photos(f"data/{city}/P{{p}}/{{i}}.png", p=patients, i="ab")
+        table(f"data/{city}/p.csv", "id,grade", *(f"P{p},{PETS[p % 2]}" for p in sorted({*patients, 7})))
+    assert set(_labels(_with("--role class=grade"))) == set(expand("berlin/P{p}/{i}.png", i="ab"))
+
+
+def test_a_deeper_image_stays_in_the_group_of_its_folders() -> None:
+    photos("data/{c}/P{p}/{i}.png")
+    photos("data/cat/P1/more/9.png")
+    images = _with("--layout {class}/** --role group=folder1+folder2").images
+    assert (len(images), len(set(images.groups))) == (61, 12)

@@ -43,9 +43,13 @@ class FieldValues:
     def warnings(self) -> list[str]:
         """Sentences on the rows that name images but are not used."""
         return [
-            f"warning: {name}: {len(keys):,} of its rows {why} and are not used, such as {keys[0]}"
+            f"warning: {name}: {len(keys):,} of its rows {why}, such as {keys[0]}"
             for name, table in self._tables.items()
-            for why, keys in (("may mean several images", table.ambiguous), ("fit only other folders", table.elsewhere))
+            for why, keys in (
+                ("may mean several images and are not used", table.ambiguous),
+                ("fit only other folders and are not used", table.elsewhere),
+                ("fit several folders, but count only for the one that its path names", table.passed_over),
+            )
             if keys
         ]
 

@@ -74,6 +74,7 @@ class JoinedTable:
     pattern: the table's path from the root, or a pattern for several. values: those of the field `join.matches`.
     ambiguous: the names in it that several images have, and whose rows are not used.
     elsewhere: the keys that only images have which it does not seem to be about.
+    passed_over: the keys that images outside the folder of a single table have too.
     """
 
     def __init__(self, pattern: str, join: Join, index: ImageIndex, values: Sequence[str] = ()) -> None:
@@ -81,6 +82,7 @@ class JoinedTable:
         self.header: list[str] = []
         self.ambiguous: list[str] = []
         self.elsewhere: list[str] = []
+        self.passed_over: list[str] = []
         self._twice: set[str] = set()
         self._columns: set[str] = set()
         self._images_by_key = defaultdict[str, list[str]](list)
@@ -118,6 +120,7 @@ class JoinedTable:
             if found and len(paths) != 1 and not self.join.matches:
                 self.ambiguous.append(key)
                 continue
+            self.passed_over += [key] if 0 < len(own[key]) < len(named) and not fields else []
             self.elsewhere += [key] if named and not paths else []
             for path in paths:
                 self._rows[path] = [*self._rows[path], *rows[key]] if path in self._rows else rows[key]

@@ -16,7 +16,14 @@ ImagesByKey = Mapping[str, Sequence[str]]
 def of_own_folder(images: ImagesByKey, table: Path, root: Path, fields: Fields) -> ImagesByKey:
     """The images in the table's folder, and in that of its owner."""
     start = f"{Path(os.path.relpath(table.parent, root)).as_posix()}/"
-    images = _within(images, lambda folder: f"{folder}/".startswith(start))
+    siblings = {
+        path.split("/")[start.count("/") - 1]
+        for paths in images.values()
+        for path in paths
+        if path.count("/") >= start.count("/")
+    }
+    has_twin = any(os.path.isfile(table.parent.parent / name / table.name) for name in siblings - {table.parent.name})
+    images = _within(images, lambda folder: f"{folder}/".startswith(start), is_sure=has_twin)
     folders = {name for paths in images.values() for path in paths for name in path.split("/")[:-1]}
     owners = {words(name) for role, name in fields.items() if role != "split"} | _owners_in_name(table, folders)
     return _within(images, lambda folder: not owners.isdisjoint(map(words, folder.split("/")))) if owners else images
@@ -38,11 +45,13 @@ def _owners_in_name(table: Path, folders: set[str]) -> set[str]:
     return {name.strip() for name in named if name == own or any(own.replace(name, other) in others for other in names)}
 
 
-def _within(images: ImagesByKey, is_meant: Callable[[str], bool]) -> ImagesByKey:
-    """The images in some folders, if their keys occur in other folders too. Otherwise all of them."""
+def _within(images: ImagesByKey, is_meant: Callable[[str], bool], *, is_sure: bool = False) -> ImagesByKey:
+    """The images in some folders, if that is sure or their keys occur in other folders too. Otherwise all of them."""
     test = cache(is_meant)
     fewer = {key: [path for path in paths if test(dirname(path))] for key, paths in images.items()}
     repeated = sum(0 < len(fewer[key]) < len(paths) for key, paths in images.items())
     only_here = sum(0 < len(fewer[key]) == len(paths) for key, paths in images.items())
     only_elsewhere = sum(bool(paths) and not fewer[key] for key, paths in images.items())
+    if is_sure and repeated + only_here:
+        return fewer
     return fewer if repeated > min(only_elsewhere, max(1, only_here)) else images
