@@ -460,3 +460,12 @@ def test_a_deeper_image_stays_in_the_group_of_its_folders() -> None:
     photos("data/cat/P1/more/9.png")
     images = _with("--layout {class}/** --role group=folder1+folder2").images
     assert (len(images), len(set(images.groups))) == (61, 12)
+
+
+def test_a_table_may_lack_its_last_line_end_but_not_a_part_of_a_label() -> None:
+    photos("data/{name}", name=TRUTH)
+    texts("data/l.csv", "id,kind\n" + _lines("{n},{pet}")[:-1])
+    assert _labels(_with("--role class=kind")) == TRUTH
+    texts("data/l.csv", "id,kind\n" + _lines("{n},{pet}")[:-2])
+    with pytest.raises(DataError, match="ends in 'ca', which no other row has"):
+        found("data")

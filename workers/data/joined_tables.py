@@ -1,6 +1,6 @@
 """Joins a table to the images under a root. A row names an image, or a value of a field, such as a patient's folder."""
 
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Annotated, Literal, NamedTuple, Self
@@ -11,7 +11,7 @@ from quorate.infra.formats.tables import ALL_SEPARATORS, SEPARATORS, open_table
 from quorate.infra.formats.text_encoding import text_encoding
 from quorate.schemas.base import Frozen
 from quorate.schemas.errors import DataError
-from quorate.schemas.validation_errors import suggestion
+from quorate.schemas.validation_errors import shorten, suggestion
 from quorate.workers.data._group_rules import as_tuple
 from quorate.workers.data.image_index import ImageIndex, shared_folders
 from quorate.workers.data.layouts import matching_files
@@ -143,6 +143,8 @@ class JoinedTable:
         if missing := next((key for key in join.key if plain(key) not in columns), None):
             raise DataError(f"{file} has no column {missing!r}", hint=suggestion(missing, header))
         self._twice |= {plain(title) for i, title in enumerate(header) if title and columns[plain(title)] != i}
+        if not table.ended and plain(header[-1]) not in map(plain, join.key):
+            _refuse_truncated(file, [cells[-1] for _, cells in rows])
         known = self._columns | self._twice
         self.header += [title for title in header if title and plain(title) not in known]
         self._columns |= columns.keys()
@@ -166,6 +168,16 @@ class JoinedTable:
         keys = [cells[columns[name]] for name in map(plain, self.join.key) if name in columns]
         fits = len(keys) == len(self.join.key) and (self.join.header or self._images(self._key(keys)))
         return 2 * bool(fits) + (len(cells) > 1)
+
+
+def _refuse_truncated(file: Path, column: Sequence[str]) -> None:
+    """Refuse a last word that no other row has, and that is the beginning of a word that several have."""
+    *others, last = column or [""]
+    counts = Counter(others)
+    is_beginning = any(name.startswith(last) and count > 1 for name, count in counts.items())
+    if last[-1:].isalpha() and last not in counts and is_beginning:
+        hint = "if the file is complete, end the row with a line end"
+        raise DataError(f"{file} ends in {shorten(last)!r}, which no other row has", hint=hint)
 
 
 def numbered(width: int) -> list[str]:
