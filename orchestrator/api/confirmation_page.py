@@ -1,11 +1,21 @@
 """Writes the page on which a user confirms how `quorate init` has read the images."""
 
+from collections.abc import Sequence
 from pathlib import Path
 
+from quorate.infra import settings
 from quorate.infra.files import os_errors, write_whole
 from quorate.orchestrator.discovery.confirmation import Confirmation
-from quorate.orchestrator.reports.html.reading_page import reading_page
-from quorate.schemas.errors import ConfigError
+from quorate.orchestrator.discovery.field_list import Row
+from quorate.orchestrator.discovery.fields import class_candidates
+from quorate.orchestrator.discovery.files import Files
+from quorate.orchestrator.discovery.new_experiment import Proposal, propose, run_name
+from quorate.orchestrator.discovery.open_question import OpenQuestion, open_question
+from quorate.orchestrator.discovery.options import Question
+from quorate.orchestrator.discovery.reading import Choices
+from quorate.orchestrator.reports.html.field_pictures import FieldPictures, field_pictures
+from quorate.orchestrator.reports.html.reading_page import Asked, question_page, reading_page
+from quorate.schemas.errors import ConfigError, DataError
 
 LONGEST = 160
 """Characters in the description of a field."""
@@ -16,16 +26,62 @@ def page_beside(file: Path) -> Path:
     return file.with_name(f"{file.stem}.preview.html")
 
 
+def propose_with_page(source: Path, choices: Choices, page: Path | None) -> Proposal:
+    """An experiment with absolute paths. The page is also written for a question. Raises DataError, ConfigError."""
+    name, cache = run_name(source), settings.read().cache
+    try:
+        proposal = propose(source, str(source), name, cache, choices)
+    except DataError as error:
+        if page and (question := open_question(error, source, choices, cache)) and question.needs_page:
+            write_question(question, name, page)
+        raise
+    if page and proposal.confirmation:
+        write_confirmation(proposal.confirmation, name, page)
+    return proposal
+
+
 def write_confirmation(confirmation: Confirmation, name: str, path: Path) -> None:
     """Write the page for the images with this name. Raises ConfigError."""
-    text = reading_page(
+    _write(path, _page(confirmation, name, confirmation.lines))
+
+
+def write_question(question: OpenQuestion, name: str, path: Path) -> None:
+    """The same if no experiment is written. Raises ConfigError."""
+    error, rows = question.error, question.rows
+    answers = [(str(option), gives) for option, gives in error.answers] if isinstance(error, Question) else []
+    asked = Asked(error.message if answers else str(error), answers)
+    if question.confirmation:
+        text = _page(question.confirmation, name, question.lines, asked)
+    else:
+        text = question_page(name, asked, question.lines, _described(rows), _pictures(rows, question.files))
+    _write(path, text)
+
+
+def _page(confirmation: Confirmation, name: str, lines: Sequence[str], asked: Asked | None = None) -> str:
+    return reading_page(
         name,
         confirmation.trial.images,
         confirmation.trial.owners,
-        lines=confirmation.lines,
+        lines=lines,
         left_out=confirmation.left_out(),
-        fields=[(row.name, row.role, row.description(LONGEST)) for row in confirmation.rows],
+        fields=_described(confirmation.rows),
         pairs=confirmation.pairs,
+        unused=_pictures(confirmation.rows, confirmation.files),
+        asked=asked,
     )
+
+
+def _described(rows: Sequence[Row]) -> list[tuple[str, str, str]]:
+    return [(row.name, row.role, row.description(LONGEST)) for row in rows]
+
+
+def _pictures(rows: Sequence[Row], files: Files) -> list[FieldPictures]:
+    """The fields without a role, first those that could hold classes."""
+    fields = [row.field for row in rows if row.field and not row.role]
+    values = {field.name: field.values for field in (*class_candidates(fields), *fields)}
+    return field_pictures(files.tree.root, files.tree.images, values)
+
+
+def _write(path: Path, text: str) -> None:
     with os_errors(ConfigError, f"cannot write {path}"):
         write_whole(path, text.encode(errors="replace"))

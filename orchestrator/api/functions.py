@@ -62,15 +62,12 @@ def init(
     verbose: whether to print on stderr what was found and what was left out. Raises DataError, ConfigError.
     """
     logs.set_up_library()
-    from quorate.orchestrator.api.confirmation_page import write_confirmation  # noqa: PLC0415
-    from quorate.orchestrator.discovery.new_experiment import propose, run_name  # noqa: PLC0415
+    from quorate.orchestrator.api.confirmation_page import propose_with_page  # noqa: PLC0415
     from quorate.orchestrator.discovery.reading import Choices  # noqa: PLC0415
 
     source = Path(os.path.expanduser(images)).absolute()
     choices = Choices.checked(layout, exclude, columns or {}, root, encoding, classes=rename, roles=roles)
-    proposal = propose(source, str(source), run_name(source), settings.read().cache, choices)
-    if html is not None and proposal.confirmation:
-        write_confirmation(proposal.confirmation, run_name(source), Path(html).expanduser())
+    proposal = propose_with_page(source, choices, None if html is None else Path(html).expanduser())
     if verbose:
         print(*proposal.found, sep="\n", file=sys.stderr)
     values = yaml.safe_load(proposal.text)

@@ -6,7 +6,6 @@ import shutil
 import sys
 import textwrap
 from collections.abc import Sequence
-from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -18,8 +17,8 @@ from quorate.schemas.errors import DataError
 if TYPE_CHECKING:
     from quorate.orchestrator.discovery.field_list import Row
     from quorate.orchestrator.discovery.files import Files
+    from quorate.orchestrator.discovery.open_question import OpenQuestion
     from quorate.orchestrator.discovery.options import Answer, Option
-    from quorate.orchestrator.discovery.reading import Choices
 
 ROLES = ("class", "owner", "group", "split")
 NONE = "none"
@@ -37,28 +36,25 @@ def echo(line: str, *, err: bool = False, indent: str = "  ") -> None:
     click.echo(text, err=err)
 
 
-def answer_to(error: DataError, images: Path, choices: "Choices", *, is_wanted: bool) -> "Option":
+def answer_to(question: "OpenQuestion", page: Path | None, *, is_wanted: bool) -> "Option":
     """The option that the user chooses after a question, or after an error if the user wants to be asked.
 
-    Without a terminal it prints what there is to choose. Raises DataError then, and if choosing cannot help.
+    Without a terminal it prints what there is to choose, and raises that DataError.
     """
     from quorate.orchestrator.discovery.field_list import list_of  # noqa: PLC0415
-    from quorate.orchestrator.discovery.options import Option, Question  # noqa: PLC0415
+    from quorate.orchestrator.discovery.options import Question  # noqa: PLC0415
 
-    is_question = isinstance(error, Question)
-    if choices.names_classes and not is_question:
-        raise error
-    lines, rows, files = _what_is_known(error, images, choices)
-    for line in lines:
+    error, rows, files = question.error, question.rows, question.files
+    can_ask = is_terminal() and (isinstance(error, Question) or (is_wanted and rows))
+    for line in (*question.lines, *(list_of(rows, files) if rows and not can_ask else ())):
         echo(line, err=True)
-    if not (is_terminal() and (is_question or (is_wanted and rows))):
-        for line in list_of(rows, files) if files and rows else ():
-            echo(line, err=True)
-        error.message = error.message.replace(f"{os.getcwd()}{os.sep}", "")
+    if page:
+        echo(f"look at the pictures in {page}", err=True)
+    if not can_ask:
         raise error
     echo(error.message, err=True)
     option = _ask(error.answers, can_choose=bool(rows)) if isinstance(error, Question) else None
-    return ask_roles(rows, files) if option is None and files else option or Option()
+    return option or ask_roles(rows, files)
 
 
 def ask_roles(rows: Sequence["Row"], files: "Files") -> "Option":
@@ -101,25 +97,6 @@ def _ask(answers: Sequence["Answer"], *, can_choose: bool) -> "Option | None":
         click.echo(f"{len(answers) + 1}. give the fields their roles", err=True)
     chosen: int = click.prompt("Which one is right?", type=click.IntRange(1, len(answers) + can_choose), err=True)
     return answers[chosen - 1][0] if chosen <= len(answers) else None
-
-
-def _what_is_known(
-    error: DataError, images: Path, choices: "Choices"
-) -> tuple[Sequence[str], Sequence["Row"], "Files | None"]:
-    """The lines of the reading that is in doubt, if there is one; the fields; and the files."""
-    from quorate.orchestrator.discovery.confirmation import Confirmation  # noqa: PLC0415
-    from quorate.orchestrator.discovery.decision import DoubtfulReading  # noqa: PLC0415
-    from quorate.orchestrator.discovery.field_list import folders_of, rows_of  # noqa: PLC0415
-    from quorate.orchestrator.discovery.files import Files  # noqa: PLC0415
-
-    if isinstance(error, DoubtfulReading):
-        confirmation = Confirmation(error.decision)
-        return confirmation.lines, confirmation.rows, confirmation.files
-    files = None
-    with suppress(DataError):
-        files = Files(Path(os.path.abspath(images)), choices)
-        return folders_of(files), rows_of(files) if files.fields else (), files
-    return (), (), files
 
 
 def _shown(line: str) -> str:

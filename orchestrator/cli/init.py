@@ -17,6 +17,7 @@ from quorate.schemas.errors import ConfigError, DataError
 
 if TYPE_CHECKING:
     from quorate.orchestrator.discovery.new_experiment import Proposal
+    from quorate.orchestrator.discovery.options import Option
     from quorate.orchestrator.discovery.reading import Choices
 
 _MOST_ERRORS = 10
@@ -28,6 +29,7 @@ EXAMPLES = """\b
 --role class=A --role class=B  the first field that an image has
 --role class=test/name:1       a field only of the images in that folder
 --role 'class={class}.txt'     there is a list or table for each class
+--role class=name:number1      the first number in a name; also name:word1
 --role group=name:1..2         the first two parts of a name are the patient
 --role group=name:chars1..4    or its first four characters
 --role group=name:1..-2        or all parts but the last
@@ -36,7 +38,8 @@ EXAMPLES = """\b
 --role owner=                  there are no owners; also for group and split
 --role test=fold=1,2           test on these values, and train on the rest
 --role val=folder1=check       the same for the validation images
---role skip=label=N/A          leave out the images with these values"""
+--role skip=label=N/A          leave out the images with these values
+--rename '*_bad=defect' --rename '*=good'      join the classes that fit"""
 
 
 @click.command(epilog=EXAMPLES)
@@ -125,12 +128,28 @@ def _propose(images: Path, target: Path, name: str | None, choices: "Choices", *
     try:
         proposal = propose(images, path, name, cache, choices) if name else propose_site(images, path, cache, choices)
     except DataError as error:
-        option = choosing.answer_to(error, images, choices, is_wanted=choose)
+        option = _answer(error, images, target, choices, site=not name, choose=choose)
     else:
         if not (choose and proposal.confirmation):
             return proposal
         option = choosing.ask_roles(proposal.confirmation.rows, proposal.confirmation.files)
     return _propose(images, target, name, option.added_to(choices))
+
+
+def _answer(error: DataError, images: Path, target: Path, choices: "Choices", *, site: bool, choose: bool) -> "Option":
+    """Show what is known, also on the page, and ask. Raises that error if nobody can answer."""
+    from quorate.orchestrator.api.confirmation_page import page_beside, write_question  # noqa: PLC0415
+    from quorate.orchestrator.discovery.new_experiment import run_name  # noqa: PLC0415
+    from quorate.orchestrator.discovery.open_question import open_question  # noqa: PLC0415
+
+    error.message = error.message.replace(f"{os.getcwd()}{os.sep}", "")
+    question = open_question(error, images, choices, settings.read().cache, is_site=site)
+    if question is None:
+        raise error
+    page = page_beside(target) if question.needs_page else None
+    if page:
+        write_question(question, run_name(images), page)
+    return choosing.answer_to(question, page, is_wanted=choose)
 
 
 def _check_target(target: Path, *, force: bool) -> None:

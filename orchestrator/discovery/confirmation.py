@@ -3,6 +3,7 @@
 import os
 from collections.abc import Iterator
 from functools import cached_property
+from itertools import filterfalse
 from pathlib import Path
 
 from quorate.orchestrator.discovery.close_pairs import Pair, closest_pairs, pairs_warning
@@ -49,7 +50,11 @@ class Confirmation:
             "without a class, or outside the layout": [] if self.files.is_huggingface else unread,
             "not images": tree.others,
         }
-        return {"unreadable": list(images.skipped)} | {why: [tree.root / p for p in own] for why, own in paths.items()}
+        skipped = {
+            "unreadable": list(filter(os.path.lexists, images.skipped)),
+            "listed, but missing": list(filterfalse(os.path.lexists, images.skipped)),
+        }
+        return skipped | {why: [tree.root / p for p in own] for why, own in paths.items()}
 
     def _alike_images(self) -> Iterator[str]:
         """A warning if the pairs show that images are not independent, with the option that may cure it."""

@@ -13,6 +13,7 @@ from quorate.orchestrator.discovery.doubts import STRAY, Doubt
 from quorate.orchestrator.discovery.field_list import class_answers, values_of
 from quorate.orchestrator.discovery.fields import ColumnField, Field, PathField, class_candidates
 from quorate.orchestrator.discovery.files import Files
+from quorate.orchestrator.discovery.option_hints import with_options
 from quorate.orchestrator.discovery.options import Answer, Option, Question, either
 from quorate.orchestrator.discovery.reading import Choices, Reading
 from quorate.orchestrator.discovery.search import readings_of
@@ -20,7 +21,7 @@ from quorate.orchestrator.discovery.tables import tables_among
 from quorate.orchestrator.discovery.trial import Trial, try_reading
 from quorate.orchestrator.discovery.twins import signature
 from quorate.orchestrator.formatting import listed
-from quorate.schemas.errors import DataError
+from quorate.schemas.errors import ConfigError, DataError
 from quorate.workers.data._opened_once import remembering_files
 from quorate.workers.data.images import Images
 from quorate.workers.data.path_patterns import literal
@@ -56,7 +57,10 @@ def decide(source: Path, choices: Choices, cache: Path, *, is_site: bool = False
         except DataError as e:
             if "`encoding: cp1252`" in e.hint and not choices.encoding:
                 return _in_old_encoding(e, source, choices, cache, is_site=is_site)
-            e.hint = re.sub(r"(?:set )?`encoding: ([\w-]+)`", r"--encoding \1", e.hint)
+            e.hint = with_options(e.hint)
+            raise
+        except ConfigError as e:
+            e.hint = with_options(e.hint)
             raise
 
 
@@ -93,10 +97,11 @@ def _decided(files: Files, cache: Path, *, is_site: bool, may_exclude: bool = Tr
 
 
 def _strays(decision: Decision) -> list[Doubt]:
-    """A few pictures that were preselected as an owner stay out also if the user names the field of the classes."""
+    """Copies and strays that were preselected as owners stay out also if the user names the field of the classes."""
     choices = decision.files.choices
     are_chosen = choices.layout or choices.roles.keys() & {"owner", "domain"}
-    return [] if are_chosen else [doubt for doubt in decision.trial.doubts if doubt.kind == "stray"]
+    doubts = [] if are_chosen else decision.trial.doubts
+    return [doubt for doubt in doubts if doubt.role == "owners" and doubt.kind in ("copies", "stray")]
 
 
 def _largest_has_all(images: Images) -> bool:

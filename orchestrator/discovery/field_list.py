@@ -1,5 +1,7 @@
 """Describes the fields for the user: their names, the roles that they have, and some of their values."""
 
+import re
+from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 from posixpath import dirname
@@ -9,12 +11,15 @@ from quorate.orchestrator.discovery.columns import divide_alike
 from quorate.orchestrator.discovery.fields import MOST, ColumnField, Field, PathFields, below
 from quorate.orchestrator.discovery.files import Files
 from quorate.orchestrator.discovery.folder_list import folder_lines
-from quorate.orchestrator.discovery.options import Answer, Option
+from quorate.orchestrator.discovery.options import Answer, Option, either
+from quorate.orchestrator.discovery.sheets import shape
 from quorate.orchestrator.discovery.side_tables import sample
+from quorate.orchestrator.discovery.table_rows import rival_folders
 from quorate.orchestrator.discovery.trial import Trial
 from quorate.orchestrator.formatting import counted, listed, plain
 from quorate.schemas.validation_errors import shorten
 from quorate.workers.data.images import Images
+from quorate.workers.data.name_words import stem
 from quorate.workers.data.neighbours import has_numbers, has_times
 from quorate.workers.data.part_names import parts_within
 
@@ -23,6 +28,9 @@ WIDTH, LONGEST_VALUE, LONGEST_NAME = 80, 24, 24
 
 FEW_VALUES, STRAY_IMAGES = 40, 4
 """A field with at most so many values shows those that at most so many images have."""
+
+MOST_FORMS = 4
+"""Examples of the paths."""
 
 LISTS = "the names of lists and tables"
 
@@ -34,7 +42,7 @@ class Row(NamedTuple):
     """A field. role: the role whose values it has. extent: how many values it has, in words.
 
     table, title: those of a column; empty for other fields. join: how its table is joined, unless it names the images.
-    rare: the values that hardly any image has, with their counts.
+    rare: the values that hardly any image has, with their counts. field: None for neighbours.
     """
 
     name: str
@@ -45,6 +53,7 @@ class Row(NamedTuple):
     title: str = ""
     join: str = ""
     rare: Sequence[str] = ()
+    field: Field | None = None
 
     def description(self, width: int) -> str:
         """The count and as many values as fit, at least two."""
@@ -91,18 +100,38 @@ def _without_illustrations(files: Files, trial: Trial) -> list[Field]:
 def list_of(rows: Sequence[Row], files: Files, *, are_numbered: bool = False) -> Iterator[str]:
     """The rows as a table for a terminal, below an example of the paths."""
     yield "fields; --role ROLE=FIELD makes one the class, owner, group or split:"
-    yield f"  in paths such as {plain(files.tree.images[len(files.tree.images) // 2])}"
+    first, *others = map(plain, _typical_paths(files.tree.images))
+    yield from (f"  in paths such as {first}", *(f"  {'or':>16} {path}" for path in others))
     names = min(LONGEST_NAME, max((len(row.title or row.name) for row in rows if row.table != LISTS), default=0))
     roles, table = max((len(row.role) + 2 for row in rows if row.role), default=0), ""
     for number, row in enumerate(rows, start=1):
         if row.table != table:
             example = next((own.name for own in rows if own.table == row.table and own.name != own.title), "")
             yield f"  in {(table := row.table)}{row.join}" + (f" (write {example})" if example else "")
+            yield from _which_folder(row.field, files)
         start = f"{f'{number}.' if are_numbered else '':>3} {row.title or row.name:<{names}}  {row.role:<{roles}}"
         yield start + row.description(WIDTH - len(start))
         if row.rare:
             yield f"      rare: {listed(row.rare, MOST_VALUES)}"
     yield "  also name:2..3, name:chars1..4, FIELD+FIELD and more: see quorate init --help"
+
+
+def _typical_paths(paths: Sequence[str]) -> list[str]:
+    """One path for each common way to name the files, because `name:2` means something else in each."""
+    forms = defaultdict(list)
+    for path in (some := sample(paths)):
+        name = shape(stem(path.rpartition("/")[2]))
+        forms[re.sub(r"[^\W\d_]+", "a", name)].append(path)
+    first, *others = sorted(forms.values(), key=len, reverse=True)[:MOST_FORMS]
+    return [own[len(own) // 2] for own in (first, *(own for own in others if len(own) > (1 - MOST) * len(some)))]
+
+
+def _which_folder(field: Field | None, files: Files) -> Iterator[str]:
+    """The question that would follow if the user chose a column of this table."""
+    members = field.family.members if isinstance(field, ColumnField) and field.family else ()
+    for columns, fields in members[:1]:
+        if answers := rival_folders(columns.whole, fields, files.tables.index):
+            yield plain(f"    its rows fit two folders, so also add {either(answers)}")
 
 
 def class_answers(fields: Sequence[Field]) -> list[Answer]:
@@ -131,7 +160,7 @@ def values_of(fields: Sequence[Field], images: Images, files: Files) -> list[lis
 def _row(field: Field, role: str, root: Path) -> Row:
     count, having = counted(len(field.counts), "value"), field.counts.total()
     count += f" in {having:,} images" if having < MOST * len(field.values) else ""
-    row = Row(plain(field.name), role, count, _examples(field), rare=() if role else _rare(field))
+    row = Row(plain(field.name), role, count, _examples(field), rare=() if role else _rare(field), field=field)
     if not isinstance(field, ColumnField):
         return row
     if not field.column:

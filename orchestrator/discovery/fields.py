@@ -135,7 +135,8 @@ class PathFields:
 
     def listed(self) -> list[PathField]:
         """The fields that divide the images, without those that repeat an earlier one."""
-        fields = list(map(self._field, self.places()))
+        places = [place for place in self.places() if place.level >= 0 or not place.span]
+        fields = list(map(self._field, [*places, *self._first_number_and_word()]))
         having = {
             field.level: sum(map(bool, self.values.at(Place(field.level))))
             for field in fields
@@ -143,12 +144,18 @@ class PathFields:
         }
         return list(_different(own for own in fields if _is_worth_listing(own, having.get(own.level, 0))))
 
+    def _first_number_and_word(self) -> list[Place]:
+        """These differ from the numbered parts if many names begin with a digit, and many others do not."""
+        share = sum(path[-1][:1].isdecimal() for path in self.values.paths) / len(self.values.paths)
+        places = [Place(FILE_NAME, Span(1, 1), unit) for unit in ("number", "word") if 1 - MOST < share < MOST]
+        return [own for own in places if self.values.at(own).count("") <= (1 - MOST) * len(self.values.paths)]
+
     def _have_parts(self, level: int, span: Span) -> bool:
-        """Whether most names have these parts. Counting from the end is only of use if their lengths differ."""
+        """Whether many names have these parts. Counting from the end is only of use if their lengths differ."""
         needed = max(2 if level else 1, *map(abs, span))
         counts = [len(places) for name, places in self.values.parts(level).items() if name]
         is_needless = len(set(counts)) == 1 and not level and span.last < 0 and span != WHOLE_NAME
-        return not is_needless and 2 * sum(count >= needed for count in counts) > len(counts)
+        return not is_needless and (3 if level else 2) * sum(count >= needed for count in counts) > len(counts)
 
     def _field(self, place: Place) -> PathField:
         return PathField(str(place), self.values.at(place), str(place), place.level, place.span)
@@ -189,7 +196,8 @@ def _different(fields: Iterable[PathField]) -> Iterator[PathField]:
             numbers = {"": 0}
             division = hash(tuple(numbers.setdefault(value, len(numbers)) for value in field.values))
             has_words = not any(map(DIGIT.search, field.counts))
-            worth = has_words, has_words and field.span == Span(1, -2) and not all(map(str.isalpha, field.counts))
+            is_whole = not field.span or (field.span == Span(1, -2) and not all(map(str.isalpha, field.counts)))
+            worth = has_words, has_words and is_whole
             if division not in seen or worth > seen[division]:
                 seen[division] = worth
                 yield field

@@ -4,6 +4,7 @@ from collections import defaultdict
 from collections.abc import Collection, Iterator, Sequence
 from typing import NamedTuple
 
+from quorate.orchestrator.discovery.fields import MOST
 from quorate.orchestrator.formatting import counted, listed, plain
 
 MOST_LINES, MOST_NAMES = 10, 4
@@ -36,6 +37,8 @@ def folder_lines(paths: Sequence[str], read: Collection[str] | None, *, is_doubt
     yield from (_line(own, read) for own in branches[:MOST_LINES])
     if rest := sum(len(own.paths) for own in branches[MOST_LINES:]):
         yield f"  other folders: {counted(rest, 'image')}"
+    if read is not None and len(read) < MOST * len(paths):
+        yield "  other options may read the unread folders, so exclude all that you do not want"
 
 
 def _kinds(paths: Sequence[str], read: Collection[str] | None) -> frozenset[tuple[int, bool]]:

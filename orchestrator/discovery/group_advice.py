@@ -6,7 +6,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from quorate.orchestrator.discovery.field_list import values_of
-from quorate.orchestrator.discovery.fields import Field, PathField
+from quorate.orchestrator.discovery.fields import ColumnField, Field, PathField
 from quorate.orchestrator.discovery.files import Files
 from quorate.orchestrator.discovery.groups import FEWEST, can_be_split
 from quorate.orchestrator.discovery.options import Option
@@ -15,6 +15,7 @@ from quorate.schemas.errors import DataError
 from quorate.workers.data.images import Images
 from quorate.workers.data.neighbours import NeighbourRule, has_numbers, has_times, neighbour_keys
 from quorate.workers.data.path_fields import FILE_NAME
+from quorate.workers.data.table_columns import is_group_name
 
 NEARLY_ALL = 0.85
 """A field is as good as the best one if it keeps this share of its pairs together."""
@@ -31,13 +32,31 @@ def group_advice(pairs: Pairs, images: Images, files: Files) -> str:
     ties = [(places[one], places[other]) for one, other in pairs]
     fields = [_with_enough_values(field, files) for field in files.fields]
     fields = [replace(field, values=own) for field, own in zip(fields, values_of(fields, images, files), strict=True)]
-    best = _best(fields, ties, images) or _best(list(_neighbours(images, files)), ties, images)
+    best = (
+        _best(list(filter(_may_be_an_id, fields)), ties, images)
+        or _best(fields, ties, images)
+        or _best(list(_neighbours(images, files)), ties, images)
+    )
     if best is None:
         return "no field keeps most such pairs together; if you know the groups, write them into a table"
     option = Option(roles={"group": (best.name,), **({"split": ()} if images.parts else {})})
     groups = counted(len(best.counts), "group")
     advice = f"{option} keeps {_tied(best, ties)} of {counted(len(ties), 'such pair')} together, in {groups}"
+    if longer := _with_beginning(best, fields, ties):
+        advice += f"; {longer.name} does so in {len(longer.counts):,} groups"
     return f"{advice}; to keep the present groups too, name them in a second --role" if any(images.groups) else advice
+
+
+def _may_be_an_id(field: Field) -> bool:
+    """A column such as `age` also keeps a patient's images together, but it is not what the user would name."""
+    return not isinstance(field, ColumnField) or is_group_name(field.title) or field.title.lower().endswith("id")
+
+
+def _with_beginning(field: Field, fields: Sequence[Field], ties: Sequence[tuple[int, int]]) -> Field | None:
+    """`name:1..2` for `name:2`, if that tells `cat8_1` from `dog8_1` and keeps as many pairs together."""
+    longer = (own for own in fields if own.name == field.name.replace("name:", "name:1.."))
+    finer = (own for own in longer if len(own.counts) > len(field.counts))
+    return next((own for own in finer if _tied(own, ties) == _tied(field, ties)), None)
 
 
 def _best(fields: Sequence[Field], ties: Sequence[tuple[int, int]], images: Images) -> Field | None:

@@ -104,7 +104,8 @@ class JoinSearch:
             if self._key and plain(self._key) in titles:
                 yield sheet, titles.index(plain(self._key))
             else:
-                yield from ((sheet, i) for i in range(min(MOST_KEYS, len(titles))) if not _only_counts_rows(sheet, i))
+                first = range(min(MOST_KEYS, len(titles)))
+                yield from ((sheet, i) for i in first if not (_only_counts_rows(sheet, i) or sheet.has_measurements(i)))
 
     def _by_name(self, sheet: Sheet, column: int, index: ImageIndex) -> Iterator[_Found]:
         cells = sample(sheet.values(column))

@@ -205,7 +205,8 @@ def _may_be_one_class(trial: Trial, known: Sequence[str]) -> bool:
 
 def _of_one_class(source: Path, choices: Choices, known: Sequence[str]) -> Labelled | None:
     """The images below folders with the name of one known class. A folder above that is a domain, one below a group."""
-    if not (known and source.is_dir()) or choices.layout or choices.columns or choices.roles:
+    has_patterns = any("*" in old for old in choices.classes)
+    if not (known and source.is_dir()) or choices.layout or choices.columns or choices.roles or has_patterns:
         return None
     files = Files(source, choices)
     folders = {path: (source.name, *path.split("/")[:-1]) for path in sorted(files.tree.images)}

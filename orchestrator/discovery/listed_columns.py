@@ -19,7 +19,7 @@ COVERED = 1 / 3
 FEW_MEASUREMENTS = 3
 """If a table has more columns with fractions, they are not listed."""
 
-FRACTION = re.compile(r"-?\d*\.0*[1-9]\d*")
+FRACTION = re.compile(r"-?\d*\.0*[1-9]\d*(e-\d+)?")
 
 
 def listed_columns(
@@ -31,11 +31,12 @@ def listed_columns(
         tables[field.table].append(field)
     covered = {table: sum(map(any, zip(*(f.values for f in own), strict=True))) for table, own in tables.items()}
     best = max((covered.get(family.file, 0) for family in families), default=0)
-    found = []
+    found = list[ColumnField]()
     for table, own in tables.items():
         is_chance = not own[0].family and covered[table] < (1 - MOST) * len(own[0].values)
         if not is_chance and (covered[table] >= COVERED * best or parts_within(table.name)):
-            found += _without_measurements([field for field in own if field.divides or _has_marks(field)])
+            useful = _without_measurements([field for field in own if field.divides or _has_marks(field)])
+            found += [field for field in useful if field.family or not any(_repeats(field, other) for other in found)]
     lists = _outside_patterns([field for field in fields if not field.column])
     return found + [field for field in lists if _adds_to(field, in_paths)]
 
@@ -45,6 +46,12 @@ def _outside_patterns(fields: list[ColumnField]) -> list[ColumnField]:
     patterns = {field.table for field in fields if has_fields(str(field.table)) and not field.family}
     members = {file for pattern in patterns for file in matching_files(pattern)}
     return [field for field in fields if field.table not in members]
+
+
+def _repeats(field: ColumnField, other: ColumnField) -> bool:
+    """Whether a column of another table has the same title, and says the same about all images of this one."""
+    pairs = zip(field.values, other.values, strict=True)
+    return field.title == other.title and all(own in ("", value) for own, value in pairs)
 
 
 def _has_marks(field: ColumnField) -> bool:

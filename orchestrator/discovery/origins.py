@@ -82,7 +82,7 @@ class Origins:
         ways += [_rule_text(parse_rule(rule)) for rule in (rules if isinstance(rules, list | tuple) else [rules])]
         ways += ["the DICOM tags"] if any(map(tags_of, images.paths)) else []
         alone = images.groups.count("")
-        rest = f"; {counted(alone, 'image')} without a group count as independent" if alone else ""
+        rest = f"; {counted(alone, 'image')} without a group count{'s' * (alone == 1)} as independent" if alone else ""
         return f"{counted(count, 'group')} from {' and '.join(ways) or self._of('group')}{rest}"
 
     @property

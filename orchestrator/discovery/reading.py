@@ -35,7 +35,8 @@ class Reading:
     question: what the user must decide before it can be used. dropped: the images that it leaves out, although
     they may have a class. tables: those beside the images. label_column: the column with the classes, if there is
     one. other_columns: those that could take its place. tags: the labels, if an image may have several.
-    are_domains_owners: without clients, each domain is an owner.
+    are_domains_owners: without clients, each domain is an owner. rename_patterns: those of `--rename` that `params`
+    does not have yet.
     """
 
     name: str
@@ -53,6 +54,7 @@ class Reading:
     other_columns: Sequence[str] = ()
     tags: Counter[str] = field(default_factory=Counter)
     are_domains_owners: bool = True
+    rename_patterns: Mapping[str, str] = field(default_factory=dict)
 
     def changed(self, params: Mapping[str, Any], *notes: str) -> Self:
         """The reading with more parameters and notes."""

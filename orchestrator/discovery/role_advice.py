@@ -1,10 +1,10 @@
 """Names fields that may deserve a role which the reading has not given them. It only advises."""
 
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
-from quorate.orchestrator.discovery.columns import divide_alike
+from quorate.orchestrator.discovery.columns import divide_alike, label_rank
 from quorate.orchestrator.discovery.decision import Decision
 from quorate.orchestrator.discovery.field_list import class_answers, values_of
 from quorate.orchestrator.discovery.fields import (
@@ -19,6 +19,7 @@ from quorate.orchestrator.discovery.fields import (
 )
 from quorate.orchestrator.discovery.options import Option, either
 from quorate.orchestrator.discovery.sheets import shape
+from quorate.orchestrator.discovery.trial import Trial
 from quorate.orchestrator.formatting import counted
 from quorate.workers.data.field_values import are_marks
 from quorate.workers.data.images import Images
@@ -29,16 +30,27 @@ from quorate.workers.data.table_columns import is_group_name
 FEWEST_NAMES = 40
 """Fewer names that repeat are probably views or positions, such as `left`."""
 
+MANY = 0.2
+"""A table that names this share of the number of images may be the real data, beside copies and crops."""
+
 
 def role_advice(decision: Decision) -> list[str]:
     """Warnings, each with the option that follows it."""
     return [
         *_unused_labels(decision),
         *_unread_with_classes(decision),
-        *_unused_split(decision),
+        *(list(_parts_as_classes(decision.trial.images)) or _unused_split(decision)),
         *_words_beside_flags(decision),
-        *_with_the_same_names(decision.trial.images),
+        *(list(_with_the_same_counts(decision.trial)) or _with_the_same_names(decision.trial.images)),
     ]
+
+
+def _parts_as_classes(images: Images) -> Iterator[str]:
+    """A warning for a class such as `test`. Among several classes, `train` is probably a vehicle."""
+    for name in filter(part_named, images.classes):
+        if part_named(name) != "train" or len(images.classes) == 2:
+            cure = "if so, leave its images out with --exclude, or choose other classes with --role class=FIELD"
+            yield f"the class {name!r} may be a part of a split ({cure})"
 
 
 def _unread_with_classes(decision: Decision) -> Iterator[str]:
@@ -54,6 +66,22 @@ def _unread_with_classes(decision: Decision) -> Iterator[str]:
             option = Option(roles={"class": tuple(dict.fromkeys([first.name, second.name])), "split": (split.name,)})
             count = counted(len(unread), "unread image")
             yield f"{second.name} has these classes for {count}; to read them, add {option}"
+            return
+
+
+def _with_the_same_counts(trial: Trial) -> Iterator[str]:
+    """A warning if two owners have as many images of each class, and that is no balanced design."""
+    images = trial.images
+    if trial.has_simulated_owners or any(doubt.kind == "copies" for doubt in trial.doubts):
+        return
+    counts, seen = defaultdict[str, Counter[int]](Counter), dict[object, str]()
+    for owner, label in zip(images.clients or images.domains, images.labels.tolist(), strict=True):
+        counts[owner][label] += 1
+    for owner, own in counts.items():
+        first = seen.setdefault(frozenset(own.items()), owner)
+        if first != owner and own.total() >= FEWEST_NAMES and len(set(own.values())) > 1:
+            cure = "if one is a resized or edited copy, leave it out with --exclude"
+            yield f"the owners {first} and {owner} have the same number of images in each class ({cure})"
             return
 
 
@@ -81,19 +109,21 @@ def _field_with(classes: set[str], places: Sequence[int], fields: Sequence[Field
 
 
 def _unused_labels(decision: Decision) -> Iterator[str]:
-    """A warning if folders were preselected, although a table says other things about most images, or more."""
+    """A warning if folders were preselected, although a table says other things about many images."""
     files, images = decision.files, decision.trial.images
     if decision.trial.reading.name != "folder" or files.choices.names_classes:
         return
     columns = [field for field in class_candidates(files.fields) if isinstance(field, ColumnField)]
     columns = [field for field in columns if field.column and not is_group_name(field.title)]
     columns = [field for field in columns if not field.join.matches or not field.written.startswith("../")]
+    columns = [own for own in columns if own.join.key or not own.join.header or label_rank(own.title)]
     taken = {name.rpartition(":")[2] for names in files.choices.roles.values() for name in names}
     columns = [field for field in columns if field.title not in taken]
     values, labels = values_of(columns, images, files), images.labels.tolist()
     agreeing = [field for field, own in zip(columns, values, strict=True) if _agrees(own, labels)]
     if not agreeing:
         titles = {field.title for field, own in zip(columns, values, strict=True) if 2 * own.count("") <= len(own)}
+        titles |= {own.title for own in columns if own.family and own.counts.total() >= MANY * len(images)}
         columns = [field for field in columns if field.title in titles]
         if answers := class_answers(columns):
             yield f"the classes come from the paths, but a table may have them; if so, add {either(answers)}"

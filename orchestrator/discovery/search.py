@@ -5,6 +5,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 from itertools import filterfalse
 from pathlib import Path
+from posixpath import basename
 
 from quorate.orchestrator.discovery.doubts import MOSTLY
 from quorate.orchestrator.discovery.field_list import class_answers
@@ -22,6 +23,7 @@ from quorate.orchestrator.discovery.levels import Level
 from quorate.orchestrator.discovery.masks import masks_among
 from quorate.orchestrator.discovery.options import Answer, Option, Question
 from quorate.orchestrator.discovery.reading import Choices, Reading
+from quorate.orchestrator.discovery.renames import with_renames
 from quorate.orchestrator.discovery.roles import Roles
 from quorate.orchestrator.discovery.split_lists import with_lists
 from quorate.orchestrator.discovery.tables import Family
@@ -30,8 +32,8 @@ from quorate.schemas.names import separator_variants
 from quorate.workers.data.file_tree import FileTree, left_out
 from quorate.workers.data.layouts import refuse_without_images
 from quorate.workers.data.other_sources import other_source
-from quorate.workers.data.part_names import part_named
-from quorate.workers.data.path_fields import FILE_NAME
+from quorate.workers.data.part_names import part_named, parts_of
+from quorate.workers.data.path_fields import FILE_NAME, Place
 from quorate.workers.data.path_patterns import PathPattern, literal
 from quorate.workers.data.table_columns import TARGETS
 
@@ -129,9 +131,7 @@ def _finished(reading: Reading, files: Files) -> Reading:
     if reading.name == "folder" and not (choices.layout or choices.roles):
         reading = without_usual_layout(reading)
     reading = _with_one_spelling(replace(reading, tables=files.side_tables))
-    if choices.classes:
-        return reading.changed({"classes": {**reading.params.get("classes", {}), **choices.classes}})
-    return reading
+    return with_renames(reading, choices.classes)
 
 
 def _by_folders(tree: FileTree, layout: Sequence[str] = ()) -> list[Reading]:
@@ -183,7 +183,9 @@ def _in_folder(files: Files) -> list[Reading]:
 
 def _has_parts_as_classes(reading: Reading) -> bool:
     """Whether most images would get a class such as `train` or `test`. One class of trains is no evidence."""
-    counts = [count for name, count in reading.classes.items() if part_named(name)]
+    parts = parts_of(reading.classes)
+    has_one_each = len(set(parts.values())) == len(parts)  # unlike `cat_test` and `dog_test`
+    counts = [reading.classes[name] for name in parts if has_one_each or part_named(name)]
     return len(counts) > 1 and sum(counts) > MOSTLY * reading.classes.total()
 
 
@@ -212,15 +214,23 @@ def _without_classes(files: Files) -> DataError:
     if choices.layout:
         return DataError(f"the layout has no {{class}}, and {tree.root} has no table of labels", hint=LAYOUT_HINT)
     candidates = [field for field in class_candidates(files.fields) if not _names_groups(field, tree)]
-    if words := [own for own in candidates if isinstance(own, ColumnField) or not any(map(DIGIT.search, own.counts))]:
-        return Question(f"{tree.root}: which field has the classes?", [*class_answers(words), *_as_layout(words[0])])
-    if other := next(iter(files.joined.problems), None) or other_source(tree.root / path for path in tree.others):
+    words = [own for own in candidates if isinstance(own, ColumnField) or not any(map(DIGIT.search, own.counts))]
+    other = next(iter(files.joined.problems), None) or other_source(tree.root / path for path in tree.others)
+    if likely := words or [own for own in candidates if not other and _is_short_prefix(own, files)]:
+        return Question(f"{tree.root}: which field has the classes?", [*class_answers(likely), *_as_layout(likely[0])])
+    if other:
         return DataError(f"no classes were found, and {other.message}", hint=other.hint)
     folders = {(tree.root / path).parent for path in tree.images}
     if len(folders) == 1 and tree.root not in folders:
         message = f"{tree.root} has a single class, {folders.pop().name!r}: a classifier needs two"
         return DataError(message, hint=LAYOUT_HINT)
     return DataError(f"{tree.root}: paths such as {tree.images[0]} name no classes", hint=LAYOUT_HINT)
+
+
+def _is_short_prefix(field: Field, files: Files) -> bool:
+    """Whether a field is the beginning of the names and has few values, as in `7_0012.png` for the digit 7."""
+    names = {basename(path) for path in files.tree.images}
+    return field.name == "name:1" and len(field.counts) ** 2 <= len(names)
 
 
 def _names_groups(field: Field, tree: FileTree) -> bool:
@@ -233,7 +243,7 @@ def _names_groups(field: Field, tree: FileTree) -> bool:
 
 def _as_layout(field: Field) -> list[Answer]:
     """The pattern for a part of the files' names, which the user can make more exact."""
-    if not (isinstance(field, PathField) and field.span and field.level == FILE_NAME):
+    if not (isinstance(field, PathField) and field.span and field.name == str(Place(FILE_NAME, field.span))):
         return []
     return [(Option(layout=(f"**/{{class:{field.span}}}",)), f"{field.name} as a pattern")]
 

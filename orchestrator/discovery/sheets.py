@@ -4,7 +4,7 @@ import re
 from collections import Counter
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
-from itertools import dropwhile, islice, takewhile
+from itertools import dropwhile, filterfalse, islice, takewhile
 from pathlib import Path
 from posixpath import dirname
 
@@ -25,6 +25,9 @@ MOST_TRIED = 2000
 """Rows in which an image is looked for, if the first rows name none."""
 
 EXAMPLES = 4
+
+WIDE, MEASUREMENT = 20, re.compile(r"-?\d{1,4}\.\d{6,}(e[-+]?\d+)?")
+"""A table of features has more columns, and such cells. Looking them all up as images would take minutes."""
 
 
 @dataclass(frozen=True)
@@ -47,6 +50,11 @@ class Sheet:
         """The cells of a column."""
         return [row[column] if column < len(row) else "" for row in self.rows]
 
+    def has_measurements(self, column: int) -> bool:
+        """Whether this is a column of a table of features."""
+        cells = [row[column] for row in self.rows[:SAMPLE] if column < len(row)]
+        return len(self.header) > WIDE and 2 * sum(bool(MEASUREMENT.fullmatch(cell)) for cell in cells) > len(cells)
+
     def index_of(self, name: str) -> int:
         """The index of a column by its name or its number. Raises DataError."""
         indices = column_indices(self.header)
@@ -66,7 +74,8 @@ def read_sheet(file: Path, index: ImageIndex, encoding: str | None, path: str | 
 
     def names_image(cells: Sequence[str]) -> int:
         """A name counts more than a number, which may be the end of `0,5` in a table with semicolons."""
-        fits = (1 if cell.isdecimal() else 2 for cell in cells if index.candidates(cell, {}))
+        names = filterfalse(MEASUREMENT.fullmatch, cells) if len(cells) > WIDE else cells
+        fits = (1 if cell.isdecimal() else 2 for cell in names if index.named(cell))
         return max(fits, default=0) if len(cells) > 1 else 0
 
     table = open_table(file, names_image, encoding, separators=WITH_SPACES)
@@ -165,4 +174,4 @@ def _path_score(sheet: Sheet, column: int, index: ImageIndex) -> tuple[float, bo
 def _images(sheet: Sheet, column: int, index: ImageIndex) -> list[str]:
     """The image that each of some cells names; empty for none."""
     cells = sheet.values(column)[:: len(sheet.rows) // SAMPLE + 1]
-    return [next(iter(index.candidates(cell, {})), "") if cell else "" for cell in cells]
+    return [next(iter(index.named(cell)), "") if cell else "" for cell in cells]

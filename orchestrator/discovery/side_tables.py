@@ -62,7 +62,7 @@ def _joins(sheet: Sheet, paths: Sequence[str]) -> Iterator[tuple[tuple[int, ...]
             if 3 * sum(bool(index.rows(path)) for path in paths) >= len(paths):
                 yield key, index
 
-    columns = [i for i, name in enumerate(sheet.header) if name and has_words(i)]
+    columns = [i for i, name in enumerate(sheet.header) if name and not sheet.has_measurements(i) and has_words(i)]
     columns.sort(key=lambda i: -len(set(sheet.values(i))))  # `7` of `7_left.png` fits less than the whole name
     singles = list(joins([(i,) for i in columns]))
     yield from singles or joins(_likely_pairs(sheet, columns, paths))

@@ -6,9 +6,11 @@ from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 
+from quorate.orchestrator.discovery.copy_warnings import copy_warnings
 from quorate.orchestrator.discovery.data_warnings import reading_warnings
 from quorate.orchestrator.discovery.decision import FEW_NAMES, Decision
 from quorate.orchestrator.discovery.leak_checks import _groups
+from quorate.orchestrator.discovery.option_hints import with_options
 from quorate.orchestrator.discovery.origins import MOST_OWNERS, Origins, class_counts, unused_tables
 from quorate.orchestrator.discovery.reading import Reading
 from quorate.orchestrator.discovery.role_advice import role_advice
@@ -35,7 +37,9 @@ def summary(readings: Sequence[Reading], images: Images, owners: Owners, note: s
 def reading_lines(decision: Decision, more_warnings: Iterable[str] = ()) -> tuple[str, ...]:
     """Where each role came from, what was left out, and the warnings."""
     trial = decision.trial
-    warnings = [f"warning: {text}" for text in (*role_advice(decision), *more_warnings)]
+    is_said = any(doubt.kind == "copies" and doubt.is_grave for doubt in trial.doubts)
+    copies = () if is_said else copy_warnings(trial.images, decision.files.tree.root)
+    warnings = [f"warning: {text}" for text in (*role_advice(decision), *copies, *more_warnings)]
     return _shown(
         [
             *_found(trial),
@@ -58,7 +62,7 @@ def _without_a_row(decision: Decision) -> list[str]:
 
 
 def _shown(lines: Iterable[str]) -> tuple[str, ...]:
-    return tuple(plain(line.replace(f"{os.getcwd()}{os.sep}", "")) for line in lines)
+    return tuple(plain(with_options(line).replace(f"{os.getcwd()}{os.sep}", "")) for line in lines)
 
 
 def _found(trial: Trial) -> Iterator[str]:
@@ -103,7 +107,8 @@ def _parts(trial: Trial) -> str:
         val = sum(len(owner.parts.val) for owner in trial.owners.clients.values())
         sizes["train"], sizes["val"] = sizes["train"] + sizes["val"] - val, val
     counts = [f"{part} ({sizes[part]:,})" for part in PARTS if sizes[part]]
-    return f": {', '.join(counts)}" if counts else ""
+    given = f"; val is from the {sizes['train'] + sizes['val']:,} for training" * trial.images.is_val_added
+    return f": {', '.join(counts)}{given}" if counts else ""
 
 
 def _warnings(trial: Trial) -> list[str]:

@@ -10,7 +10,7 @@ from pathlib import Path
 from posixpath import dirname
 
 from quorate.orchestrator.discovery.columns import Columns
-from quorate.orchestrator.discovery.options import Option, Question
+from quorate.orchestrator.discovery.options import Answer, Option, Question
 from quorate.orchestrator.discovery.sheets import Sheet
 from quorate.schemas.errors import DataError
 from quorate.workers.data.image_index import ImageIndex
@@ -35,9 +35,16 @@ class Row:
 
     def question(self, table: Path) -> DataError:
         """Asks which folder the table means."""
-        layouts = (f"{literal(dirname(path))}/*".removeprefix("/") for path in (self.path, self.rival))
-        answers = [(Option(layout=(layout,)), "") for layout in layouts]
-        return Question(f"{table}: a row may mean {self.path} or {self.rival}", answers)
+        return Question(f"{table}: a row may mean {self.path} or {self.rival}", _as_layouts(self.path, self.rival))
+
+
+def rival_folders(sheet: Sheet, fields: Fields, index: ImageIndex) -> list[Answer]:
+    """The options that choose between two folders which fit a table equally well; usually there are none."""
+    return next((_as_layouts(path, rival) for path, _, rival in _matches(sheet, fields, index) if rival), [])
+
+
+def _as_layouts(*paths: str) -> list[Answer]:
+    return [(Option(layout=(f"{literal(dirname(path))}/*".removeprefix("/"),)), "") for path in paths]
 
 
 def rows_of(columns: Columns, fields: Fields, index: ImageIndex) -> Iterator[Row]:

@@ -9,6 +9,7 @@ import numpy as np
 from quorate.orchestrator.discovery.doubts import Doubt, doubts_of, dropped
 from quorate.orchestrator.discovery.groups import named_rules
 from quorate.orchestrator.discovery.reading import Choices, Reading
+from quorate.orchestrator.discovery.renames import with_patterns_applied
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import DataError
 from quorate.schemas.experiment import Data
@@ -73,8 +74,11 @@ def read(reading: Reading, cache: Path) -> tuple[Data, Images]:
 
 
 def read_with_groups(reading: Reading, choices: Choices, cache: Path) -> tuple[Reading, Data, Images]:
-    """As `read`, with the groups that names suggest unless the user has chosen them. Raises DataError."""
+    """As `read`, with the patterns of `--rename`, and with preselected groups if none are chosen. Raises DataError."""
     data, images = read(reading, cache)
+    if reading.rename_patterns:
+        reading = with_patterns_applied(reading, choices.classes, images.classes)
+        data, images = read(reading, cache)
     if reading.name == "huggingface" or "group" in choices.columns or "group" in choices.roles:
         return reading, data, images
     own = list(matching_files(reading.params["file"])) if reading.name == "csv" else []

@@ -1,9 +1,10 @@
-"""Finds files with the same content, for a sample of some images."""
+"""Finds files with the same content."""
 
 import filecmp
+import hashlib
 import os
 from collections import defaultdict
-from collections.abc import Sequence
+from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from itertools import islice
 from pathlib import Path
@@ -15,6 +16,9 @@ SAMPLE = 96
 
 MOST_COMPARED = 24
 """Files of the same size, and files of the same size and name, with which each of them is compared."""
+
+MOST_READ = 500_000_000
+"""Bytes that are read to prove that files are the same."""
 
 
 class Twins:
@@ -38,6 +42,32 @@ class Twins:
     def pairs(self) -> list[tuple[int, int]]:
         """Each file of the sample with each of its twins, by their places."""
         return [(i, j) for i, own in self._twins.items() for j in own]
+
+
+def identical_files(paths: Sequence[Path]) -> tuple[list[list[int]], bool]:
+    """The places of each set of files with the same content, and whether MOST_READ sufficed to find all."""
+    sizes = [_size(os.fspath(path)) for path in paths]
+    found, left = list[list[int]](), MOST_READ
+    for of_one_size in _sharing(range(len(paths)), sizes.__getitem__):
+        for likely in _sharing(of_one_size, lambda i: signature(paths[i])):
+            size = max(1, sizes[likely[0]])
+            found += _sharing(likely[: left // size], lambda i: _digest(paths[i]))
+            if (left := left - size * len(likely)) < 0:
+                return sorted(found), False
+    return sorted(found), True
+
+
+def _sharing(places: Iterable[int], key: Callable[[int], object]) -> list[list[int]]:
+    sets = defaultdict(list)
+    for place in places:
+        sets[key(place)].append(place)
+    return [own for own in sets.values() if len(own) > 1]
+
+
+def _digest(path: Path) -> object:
+    with suppress(OSError), path.open("rb") as file:
+        return hashlib.file_digest(file, "sha256").digest()
+    return path
 
 
 @remembered

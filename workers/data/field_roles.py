@@ -187,7 +187,7 @@ class _Reader:
         values = self._values.all_of(name)
         known, chosen = set[str]().union(*values), set[str]()
         for pattern in [wanted] if wanted in known else wanted.split(","):
-            if not (fitting := {value for value in known if _fits(value, pattern)}):
+            if not (fitting := {value for value in known if fits_pattern(value, pattern)}):
                 raise DataError(f"{name} has no value {pattern!r}", hint=f"it has {', '.join(sorted(known)[:6])}")
             chosen |= fitting
         return [place for place, own in enumerate(values) if not chosen.isdisjoint(own)]
@@ -207,8 +207,8 @@ def selection(text: str, tables: Collection[str] = ()) -> tuple[str, str]:
     return text[:start] + name, values if equals else "*"
 
 
-def _fits(value: str, pattern: str) -> bool:
-    """Only `*` is a wildcard."""
+def fits_pattern(value: str, pattern: str) -> bool:
+    """Whether a value fits a pattern, in any case. Only `*` is a wildcard."""
     pattern = re.sub(r"[\[?]", r"[\g<0>]", pattern.strip().lower())
     return any(fnmatchcase(text.lower(), pattern) for text in (value, value.removesuffix(".0")))
 

@@ -49,6 +49,7 @@ class FieldValues:
                 ("may mean several images and are not used", table.ambiguous),
                 ("fit only other folders and are not used", table.elsewhere),
                 ("fit several folders, but count only for the one that its path names", table.passed_over),
+                ("fit images in its own folder and in another, and count for both", table.beyond),
             )
             if keys
         ]

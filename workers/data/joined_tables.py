@@ -19,7 +19,7 @@ from quorate.workers.data.name_words import stem, words
 from quorate.workers.data.path_fields import PATH_FIELD
 from quorate.workers.data.path_patterns import Fields
 from quorate.workers.data.table_columns import column_indices, plain
-from quorate.workers.data.table_scope import ImagesByKey, of_own_folder, of_own_part
+from quorate.workers.data.table_scope import ImagesByKey, lies_in_and_outside, of_own_folder, of_own_part
 
 
 class Join(Frozen):
@@ -75,6 +75,7 @@ class JoinedTable:
     ambiguous: the names in it that several images have, and whose rows are not used.
     elsewhere: the keys that only images have which it does not seem to be about.
     passed_over: the keys that images outside the folder of a single table have too.
+    beyond: the keys whose rows count for images both in the table's folder and outside it.
     """
 
     def __init__(self, pattern: str, join: Join, index: ImageIndex, values: Sequence[str] = ()) -> None:
@@ -83,6 +84,7 @@ class JoinedTable:
         self.ambiguous: list[str] = []
         self.elsewhere: list[str] = []
         self.passed_over: list[str] = []
+        self.beyond: list[str] = []
         self._twice: set[str] = set()
         self._columns: set[str] = set()
         self._images_by_key = defaultdict[str, list[str]](list)
@@ -121,6 +123,7 @@ class JoinedTable:
                 self.ambiguous.append(key)
                 continue
             self.passed_over += [key] if 0 < len(own[key]) < len(named) and not fields else []
+            self.beyond += [key] if lies_in_and_outside(paths, file, self._index.root) else []
             self.elsewhere += [key] if named and not paths else []
             for path in paths:
                 self._rows[path] = [*self._rows[path], *rows[key]] if path in self._rows else rows[key]

@@ -13,7 +13,9 @@ from quorate.workers.pixels.decoding import SUFFIXES
 _MARKS = r"\u0300-\u036f\u0591-\u05bd\u064b-\u065f\u0900-\u0963\u0981-\u0dff\u0e31-\u0ece\u3099\u309a"
 """Accents as a Mac stores them, and the scripts with vowel signs, such as Hindi and Thai. They count as letters."""
 
-_RUN = rf"(?:\d++|(?:[^\W\d_]|(?!\d)[{_MARKS}])++)"
+LETTER = rf"(?:[^\W\d_]|(?!\d)[{_MARKS}])"
+
+_RUN = rf"(?:\d++|{LETTER}++)"
 _PART = rf"(?>(?<![^\W_])(?<![{_MARKS}]){_RUN}{{4,}}+|{_RUN})"
 _EXTENSION = rf"(?i:{'|'.join(map(re.escape, sorted(SUFFIXES)))})\Z"
 _GAP = rf"(?:(?!{_EXTENSION})[^\w/{_MARKS}]|_)*+"

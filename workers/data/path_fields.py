@@ -5,10 +5,12 @@ from collections.abc import Sequence
 from typing import NamedTuple, Self
 from unicodedata import normalize
 
-from quorate.workers.data.name_parts import Places, Span, places_of
+from quorate.workers.data.name_parts import LETTER, Places, Span, places_of
 from quorate.workers.data.name_words import stem
 
-PATH_FIELD = re.compile(r"([^:+]*/|)(?:folder(-?[1-9]\d?)|name)(?::(chars?)?([^+]*))?", re.IGNORECASE)
+PATH_FIELD = re.compile(r"([^:+]*/|)(?:folder(-?[1-9]\d?)|name)(?::(?:(char|number|word)s?)?([^+]*))?", re.IGNORECASE)
+
+UNITS = {"char": re.compile(".", re.DOTALL), "number": re.compile(r"\d+"), "word": re.compile(f"{LETTER}+")}
 
 FILE_NAME = 0
 """The level of a file's own name. Folders count from 1 below the root, or from -1 above the file."""
@@ -17,14 +19,15 @@ WHOLE_NAME = Span(1, -1)
 
 
 class Place(NamedTuple):
-    """Where a field is. span: the parts of the name at this level, or its characters; None for a whole folder.
+    """Where a field is. span: the parts of the name at this level; None for a whole folder.
 
+    unit: one of UNITS, if the span counts these instead of parts.
     below: only the images in this folder have the field, as in `test/name:1`.
     """
 
     level: int
     span: Span | None = None
-    counts_characters: bool = False
+    unit: str = ""
     below: str = ""
 
     @classmethod
@@ -32,15 +35,15 @@ class Place(NamedTuple):
         """The place of a field with this name; None for the name of something else. Raises ValueError."""
         if not (found := PATH_FIELD.fullmatch(name)):
             return None
-        below, folder, characters, span = found.groups()
+        below, folder, unit, span = found.groups()
         level = int(folder or FILE_NAME)
         whole = None if level else WHOLE_NAME
-        return cls(level, whole if span is None else Span.parse(span), bool(characters), below)
+        return cls(level, whole if span is None else Span.parse(span), (unit or "").lower(), below)
 
     def __str__(self) -> str:
         name = self.below + (f"folder{self.level}" if self.level else "name")
-        if self.counts_characters:
-            return f"{name}:chars{self.span}"
+        if self.unit:
+            return f"{name}:{'chars' if self.unit == 'char' else self.unit}{self.span}"
         return f"{name}:{self.span}" if self.span and (self.level or self.span != WHOLE_NAME) else name
 
 
@@ -58,8 +61,8 @@ class PathValues:
             names = [name if path[: len(start)] == start else "" for name, path in zip(names, self.paths, strict=True)]
         if span is None:
             return names
-        if place.counts_characters:
-            pieces = {name: _characters(name if place.level else stem(name)) for name in set(names)}
+        if place.unit:
+            pieces = {name: _units(name if place.level else stem(name), place.unit) for name in set(names)}
         else:
             pieces = self.parts(place.level)
         texts = {name: span.text(name, own) for name, own in pieces.items()}
@@ -76,5 +79,5 @@ class PathValues:
         return [path[index] if len(path) > abs(level) else "" for path in self.paths]
 
 
-def _characters(name: str) -> Places:
-    return [(i, i + 1) for i in range(len(name))]
+def _units(name: str, unit: str) -> Places:
+    return [found.span() for found in UNITS[unit].finditer(name)]

@@ -15,7 +15,7 @@ ImagesByKey = Mapping[str, Sequence[str]]
 
 def of_own_folder(images: ImagesByKey, table: Path, root: Path, fields: Fields) -> ImagesByKey:
     """The images in the table's folder, and in that of its owner."""
-    start = f"{Path(os.path.relpath(table.parent, root)).as_posix()}/"
+    start = _folder_of(table, root)
     siblings = {
         path.split("/")[start.count("/") - 1]
         for paths in images.values()
@@ -34,6 +34,16 @@ def of_own_part(images: ImagesByKey, table: Path, root: Path, fields: Fields) ->
     if not (parts := parts_within(fields.get("split", "")) or parts_within(os.path.relpath(table, root))):
         return images
     return _within(images, lambda folder: parts in map(parts_within, folder.split("/")))
+
+
+def lies_in_and_outside(paths: Sequence[str], table: Path, root: Path) -> bool:
+    """Whether only some of these images are in the table's folder. They may then be two patients with one id."""
+    start = _folder_of(table, root) if paths[1:] else ""
+    return len({path.startswith(start) for path in paths}) > 1
+
+
+def _folder_of(table: Path, root: Path) -> str:
+    return f"{Path(os.path.relpath(table.parent, root)).as_posix()}/"
 
 
 def _owners_in_name(table: Path, folders: set[str]) -> set[str]:

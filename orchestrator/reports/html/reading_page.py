@@ -15,6 +15,7 @@ from random import Random
 from jinja2 import Template
 
 from quorate.orchestrator.formatting import counted, path_text
+from quorate.orchestrator.reports.html.field_pictures import FieldPictures
 from quorate.orchestrator.reports.html.pictures import as_jpeg
 from quorate.orchestrator.reports.html.templates import template
 from quorate.schemas.alike_images import Pair
@@ -54,6 +55,26 @@ class Row:
     note: str = ""
 
 
+@dataclass(frozen=True)
+class Asked:
+    """Why no experiment was written. answers: options, each with a few words on what it gives."""
+
+    text: str
+    answers: Sequence[tuple[str, str]] = ()
+
+
+def question_page(
+    name: str,
+    asked: Asked,
+    lines: Sequence[str],
+    fields: Sequence[tuple[str, str, str]],
+    unused: Sequence[FieldPictures],
+) -> str:
+    """The page for images that have no reading yet. The arguments are those of `reading_page`."""
+    page = template("preview.html")
+    return page.render(name=name, asked=asked, lines=lines, fields=fields, unused=unused, counted=counted)
+
+
 def reading_page(
     name: str,
     images: Images,
@@ -63,6 +84,8 @@ def reading_page(
     left_out: Mapping[str, Sequence[Path]],
     fields: Sequence[tuple[str, str, str]],
     pairs: Sequence[Pair],
+    unused: Sequence[FieldPictures] = (),
+    asked: Asked | None = None,
 ) -> str:
     """The page. The same data give the same text.
 
@@ -84,10 +107,11 @@ def reading_page(
         are_simulated=_are_simulated(images, owners),
         table=_table(owners),
         groups=len(set(images.groups) - {""}),
-        without_group=images.groups.count(""),
         left_out={reason: paths[:EXAMPLES] for reason, paths in omitted.items()},
         fields=fields,
         pairs=pairs,
+        unused=unused,
+        asked=asked,
         counted=counted,
     )
 

@@ -1,0 +1,198 @@
+"""The first `quorate init` shows enough for a second one to settle all roles."""
+
+import re
+import shlex
+import shutil
+from collections import Counter
+from pathlib import Path
+
+import pytest
+from click.testing import CliRunner
+
+import quorate
+from quorate.orchestrator.cli.init import init
+from quorate.orchestrator.discovery.labelled import read_labelled
+from quorate.orchestrator.discovery.reading import Choices
+from quorate.schemas.errors import ConfigError, DataError
+from quorate.workers.data.image_index import ImageIndex
+from tests.support.layouts import Found, answers, found, photos, table, texts
+
+
+@pytest.fixture(autouse=True)
+def _here(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("QUORATE_CACHE", str(tmp_path / "cache"))
+
+
+def _with(options: str = "") -> Found:
+    return found("data", *shlex.split(options))
+
+
+def _counts(result: Found) -> Counter:
+    return Counter(result.labels().values())
+
+
+def _stopped() -> tuple[str, str]:
+    """What `init` prints when it writes no experiment, and its page."""
+    result = CliRunner().invoke(init, ["data"])
+    assert isinstance(result.exception, DataError) and not Path("data.yaml").exists()
+    assert "look at the pictures in data.preview.html" in result.stderr
+    return result.stderr, Path("data.preview.html").read_text()
+
+
+def _pictures_of(page: str, field: str) -> dict[str, list[str]]:
+    section = page.split(f"<h3><code>{field}</code>")[1].partition("<h3>")[0]
+    return {
+        name: re.findall('alt="([^"]*)"', rest) for name, rest in re.findall(r"<figcaption>(.*?) <small>(.*)", section)
+    }
+
+
+def test_a_question_shows_what_its_first_answer_would_read() -> None:
+    photos("data/{s}/{p}_{c}_{i}.png")
+    said, page = _stopped()
+    assert "if you add --role class=name:2, init reads:\n120 images" in said
+    assert "2 classes: cat (60), dog (60)" in said and "split from folder1" in said
+    assert "No YAML file was written" in page and "<code>--role class=name:2</code> (cat, dog)" in page
+    assert "<h2>Classes</h2>" in page and "<h2>Closest pairs</h2>" in page
+
+
+def test_a_doubtful_reading_has_a_page() -> None:
+    photos("data/{c}_{s}/{i}.png")
+    _, page = _stopped()
+    assert "may be one class in several parts" in page and "<figcaption>cat_train" in page
+
+
+def test_without_any_reading_the_page_has_pictures_of_the_fields() -> None:
+    photos("data/x_{p}_{i}.png")
+    _, page = _stopped()
+    shown = {value: [name.split("_")[1] for name in names] for value, names in _pictures_of(page, "name:2").items()}
+    assert shown == {str(p): [str(p)] * 3 for p in range(1, 7)}
+    assert "6 values with 5 images each" in page and "<h2>Classes</h2>" not in page
+
+
+def test_names_stay_text_on_the_page_of_a_question() -> None:
+    photos("data/<i>{c}{i}.png")
+    table("data/t.csv", "file,<u>,<s>", "<i>{c}{i}.png,<q>{c},<q>{i}")
+    _, page = _stopped()
+    assert "&lt;q&gt;4" in page and not re.search("<[iusq]>", page)
+
+
+def test_python_writes_the_page_of_a_question_if_it_is_wanted() -> None:
+    photos("data/{p}_{c}_{i}.png")
+    with pytest.raises(DataError, match="which field has the classes"):
+        quorate.init("data", html="page.html")
+    assert "How should Quorate read data?" in Path("page.html").read_text()
+
+
+def test_a_few_numbers_before_the_names_are_offered_as_classes() -> None:
+    photos("data/{p}_{i}.png", p=(7, 8))
+    assert _counts(answers("which field has the classes")[0]) == {"7": 5, "8": 5}
+
+
+def test_each_way_to_name_the_files_is_shown_and_the_first_number_is_a_field() -> None:
+    photos("data/{n} back {i} a.png", n=(10, 50))
+    photos("data/note_{n}_{i}.png", n=(10, 50))
+    result = _with("--role class=name:number1 --role owner=name:word1")
+    assert _counts(result) == {"10": 10, "50": 10} and set(result.images.clients) == {"back", "note"}
+    assert re.search(r"such as \d+ back \d a.png\n +or note_", result.said)
+    assert re.search("name:number1 +class", result.said)
+
+
+@pytest.mark.parametrize("order", [1, -1])
+def test_patterns_rename_classes_and_the_longest_wins(order: int) -> None:
+    photos("data/{p}{kind}/{i}.png", p=("01", "02", "03"), kind=("", "_forg"))
+    renames = ["--rename *=genuine", "--rename *_FORG=forged", "--rename 03=odd"][::order]
+    result = _with(" ".join([*renames, "--role class=folder1"]))
+    assert _counts(result) == {"forged": 15, "genuine": 10, "odd": 5}
+    assert all(("_forg" in path.parent.name) == (name == "forged") for path, name in result.labels().items())
+
+
+def test_a_class_with_a_star_is_no_pattern_and_a_pattern_must_fit() -> None:
+    photos("data/{i}{n}.png", n=range(3))
+    table("data/t.csv", "path,label", "{i}0.png,A*", "{i}1.png,A", "{i}2.png,B")
+    assert _counts(_with("--rename A*=top")) == {"top": 5, "A": 5, "B": 5}
+    with pytest.raises(ConfigError, match=r"no class fits 'C\*' \(the classes are A, A\*, B"):
+        _with("--rename C*=low")
+
+
+def test_evaluate_renames_by_patterns_too() -> None:
+    photos("data/{c}/{i}.png", c=("big cat", "small cat", "dog"))
+    choices = Choices(classes={"*cat": "cat", "*": "other"})
+    images = read_labelled(Path("data").absolute(), choices, Path("cache"), ("cat", "other")).images
+    assert dict(zip(images.classes, images.class_counts(), strict=True)) == {"cat": 10, "other": 5}
+
+
+def test_copies_across_the_split_and_in_two_classes_are_counted(monkeypatch: pytest.MonkeyPatch) -> None:
+    photos("data/{s}/{c}/{i}.bmp")
+    assert "a copy of" not in _with().said
+    shutil.copy("data/train/cat/0.bmp", "data/test/cat/a.bmp")
+    shutil.copy("data/train/cat/1.bmp", "data/test/cat/b.bmp")
+    shutil.copy("data/train/cat/2.bmp", "data/train/dog/c.bmp")
+    Path("data/test/cat/d.bmp").write_bytes(Path("data/train/cat/3.bmp").read_bytes()[:-3] + b"new")
+    said = _with().said
+    assert "trained on and tested on: 2 images, such as test/cat/a.bmp, a copy of train/cat/0.bmp" in said
+    assert "in two classes: 1 picture, such as train/cat/2.bmp, a copy of train/dog/c.bmp" in said
+    monkeypatch.setattr("quorate.orchestrator.discovery.twins.MOST_READ", 7000)  # two files
+    assert "tested on: at least 1 image," in _with().said
+
+
+def test_a_second_copy_stays_out_when_the_classes_are_chosen() -> None:
+    photos("data/first/{c}/{i}.png", i=range(10))
+    shutil.copytree("data/first", "data/second")
+    assert len(_with().images) == len(_with("--role class=folder2").images) == 20
+    assert len(_with("--role class=folder2 --role owner=folder1").images) == 40
+
+
+def test_owners_with_the_same_uneven_counts_may_be_copies() -> None:
+    photos("data/{o}/{c}/{i}.png", i=range(20))
+    assert "same number of images" not in _with().said
+    photos("data/{o}/cat/x{i}.png")
+    assert "the owners berlin and paris have the same number of images in each class" in _with().said
+
+
+def test_parts_with_longer_names_are_no_classes() -> None:
+    photos("data/train_34x94/{c}-{i}.png")
+    photos("data/test/test-{i}.png")
+    said, _ = _stopped()
+    assert "the class 'test' may be a part of a split" in said
+
+
+def test_the_only_folder_beside_test_is_for_training() -> None:
+    photos("data/{s}/{c}/{i}.png", s=("Dataset", "test"))
+    result = _with("--role split=folder1")
+    assert [{path.parts[-3] for path in result.files(part)} for part in ("train", "test")] == [{"Dataset"}, {"test"}]
+
+
+def test_a_table_that_fits_two_folders_says_so_before_it_is_chosen() -> None:
+    photos("data/{folder}/x{i}.png", folder=("large", "small"), i=range(12))
+    photos("data/new/y{i}.png", i=range(24))
+    texts("data/t.csv", "file,kind\n" + "".join(f"x{i}.png,{'ab'[i % 2]}\n" for i in range(12)))
+    said = _with().said
+    assert "a table may have them; if so, add --role class=kind" in said
+    assert "its rows fit two folders, so also add --layout 'large/*' or --layout 'small/*'" in said
+    assert _counts(_with("--role class=kind --layout large/*")) == {"a": 6, "b": 6}
+
+
+def test_a_row_that_labels_a_namesake_outside_its_folder_warns() -> None:
+    photos("data/berlin/p{p}/x{i}.png", p=range(1, 7))
+    photos("data/paris/p{p}/y{i}.png", p=(1, 7, 8))
+    texts("data/berlin/t.csv", "patient,grade\n" + "".join(f"p{p},{'ab'[p % 2]}\n" for p in range(1, 8)))
+    assert "in its own folder and in another, and count for both, such as p1" in _with("--role class=grade").said
+
+
+def test_advice_names_options_instead_of_keys() -> None:
+    photos("data/p{p}/x{i}.png")
+    assert "--rename OLD=NEW names them" in _with("--role class=folder1").said
+    rows = "".join(f"p{p},{('bénin', 'malin')[p % 2]}\n" for p in range(1, 7))
+    Path("data/t.csv").write_text("patient,grade\n" + rows, encoding="cp1252")
+    with pytest.raises((ConfigError, DataError), match="--encoding cp1252"):
+        _with("--role class=grade")
+
+
+def test_the_cells_of_a_table_of_features_are_not_looked_up(monkeypatch: pytest.MonkeyPatch) -> None:
+    photos("data/{c}/{i}.png")
+    rows = (",".join(f"0.{row:04}{column:03}1" for column in range(30)) for row in range(1000))
+    texts("data/features.csv", "\n".join([",".join(f"X{column}" for column in range(30)), *rows]))
+    asked, candidates = [], ImageIndex.candidates
+    monkeypatch.setattr(ImageIndex, "candidates", lambda *given: asked.append(given) or candidates(*given))
+    assert len(_with().images) == 10 and len(asked) < 10_000
