@@ -49,16 +49,19 @@ def answer_to(question: "OpenQuestion", page: Path | None, *, is_wanted: bool) -
     for line in (*question.lines, *(list_of(rows, files) if rows and not can_ask else ())):
         echo(line, err=True)
     if page:
-        echo(f"look at the pictures in {page}", err=True)
+        echo(f"look at {page}", err=True)
     if not can_ask:
         raise error
     echo(error.message, err=True)
     option = _ask(error.answers, can_choose=bool(rows)) if isinstance(error, Question) else None
-    return option or ask_roles(rows, files)
+    return option or ask_roles(rows, files, question.assumed)
 
 
-def ask_roles(rows: Sequence["Row"], files: "Files") -> "Option":
-    """Ask for the field of each role, and print the options that say the same. Raises DataError without fields."""
+def ask_roles(rows: Sequence["Row"], files: "Files", shown: "Option | None" = None) -> "Option":
+    """Ask for the field of each role, and print the options that say the same. Raises DataError without fields.
+
+    shown: the answer whose reading the user has seen. It counts unless the user names other classes.
+    """
     from quorate.orchestrator.discovery.field_list import list_of  # noqa: PLC0415
     from quorate.orchestrator.discovery.options import Option  # noqa: PLC0415
 
@@ -69,7 +72,8 @@ def ask_roles(rows: Sequence["Row"], files: "Files") -> "Option":
     echo(f"Give each role a field by its number or name, or type {NONE}. Enter leaves the role as it is.", err=True)
     answers = {role: _ask_role(role, rows) for role in ROLES}
     option = Option(roles={role: () if name == NONE else (name,) for role, name in answers.items() if name})
-    if option.roles:
+    option = shown.then(option) if shown and not answers["class"] else option
+    if str(option):
         click.echo(_shown(f"in a script: {option}"), err=True)
     return option
 

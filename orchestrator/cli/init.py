@@ -147,8 +147,12 @@ def _answer(error: DataError, images: Path, target: Path, choices: "Choices", *,
     if question is None:
         raise error
     page = page_beside(target) if question.needs_page else None
-    if page:
-        write_question(question, run_name(images), page)
+    try:
+        if page:
+            write_question(question, run_name(images), page)
+    except ConfigError as problem:
+        print_error(problem)
+        page = None
     return choosing.answer_to(question, page, is_wanted=choose)
 
 

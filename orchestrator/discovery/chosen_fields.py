@@ -14,7 +14,7 @@ from quorate.schemas.validation_errors import suggestion
 from quorate.workers.data.field_roles import SELECTIONS, selection
 from quorate.workers.data.field_values import table_of
 from quorate.workers.data.neighbours import NeighbourRule
-from quorate.workers.data.part_names import part_named, parts_of
+from quorate.workers.data.part_names import parts_of
 from quorate.workers.data.table_columns import plain
 
 NEIGHBOURS = "neighbours:"
@@ -51,7 +51,6 @@ class ChosenFields:
                     self.neighbours.append(_neighbours(text))
                 else:
                     self.all.append(self._chosen(role, text))
-        self._name_parts_beside_training()
         self._check_split()
 
     def add_split_of_classes(self) -> None:
@@ -101,17 +100,6 @@ class ChosenFields:
         if role == "class" and len(chosen.columns) > 1 and {"-1"} < values <= {"-1", "0", "1"}:
             raise DataError(f"{name}: -1 may mean no, or uncertain", hint="choose one column, or write only 0 and 1")
         return chosen
-
-    def _name_parts_beside_training(self) -> None:
-        """In a split with `test` and one other value, such as `images`, that value can only be for training."""
-        if len(chosen := self.of("split")) != 1 or len(fields := chosen[0].fields) != 1:
-            return
-        parts = {value: part for value in fields[0].counts if (part := part_named(value))}
-        others = fields[0].counts.keys() - parts.keys()
-        if parts and "train" not in parts.values() and len(others) == 1 and not parts_of(others):
-            self.all.remove(chosen[0])
-            parts[others.pop()] = "train"
-            self.all += [Chosen(part, fields, f"={value}") for value, part in parts.items()]
 
     def _check_split(self) -> None:
         values = [value for own in self.of("split") for value in own.fields[0].counts]

@@ -23,7 +23,6 @@ from quorate.orchestrator.discovery.twins import signature
 from quorate.orchestrator.formatting import listed
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.workers.data._opened_once import remembering_files
-from quorate.workers.data.images import Images
 from quorate.workers.data.path_patterns import literal
 
 WINDOWS = "cp1252"
@@ -85,7 +84,7 @@ def _decided(files: Files, cache: Path, *, is_site: bool, may_exclude: bool = Tr
     doubts = [doubt for doubt in decision.trial.doubts if _needs_answer(doubt, decision)]
     curable = doubts or _strays(decision)
     answers = [answer for doubt in curable for answer in _cures(doubt, decision)]
-    if answers and answers[0][0].exclude and may_exclude and _largest_has_all(decision.trial.images):
+    if answers and answers[0][0].exclude and may_exclude and _largest_has_all(decision):
         fewer = Files(files.source, answers[0][0].added_to(files.choices))
         decision = _decided(fewer, cache, is_site=is_site, may_exclude=False)
         return _with_note(decision, f"{answers[0][1]} is read, because {curable[0].text}")
@@ -104,12 +103,18 @@ def _strays(decision: Decision) -> list[Doubt]:
     return [doubt for doubt in doubts if doubt.role == "owners" and doubt.kind in ("copies", "stray")]
 
 
-def _largest_has_all(images: Images) -> bool:
-    """Whether the other owners add next to nothing to the files of the largest, so that nobody need be asked."""
+def _largest_has_all(decision: Decision) -> bool:
+    """Whether the other owners add next to nothing to the files of the largest, so that nobody need be asked.
+
+    If the user has chosen the classes, a copy with another class adds something.
+    """
+    images = decision.trial.images
     owners = images.clients or images.domains
     ((largest, _),) = Counter(owners).most_common(1)
-    kept = {signature(path) for path, owner in zip(images.paths, owners, strict=True) if owner == largest}
-    return len(set(map(signature, images.paths)) - kept) <= STRAY * len(images)
+    labels = images.labels.tolist() if decision.files.choices.names_classes else [0] * len(images)
+    files = list(zip(map(signature, images.paths), labels, strict=True))
+    kept = {file for file, owner in zip(files, owners, strict=True) if owner == largest}
+    return len(set(files) - kept) <= STRAY * len(images)
 
 
 def _tried(best: Reading, others: Sequence[Reading], files: Files, cache: Path, *, is_site: bool) -> Trial:

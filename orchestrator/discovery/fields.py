@@ -135,8 +135,7 @@ class PathFields:
 
     def listed(self) -> list[PathField]:
         """The fields that divide the images, without those that repeat an earlier one."""
-        places = [place for place in self.places() if place.level >= 0 or not place.span]
-        fields = list(map(self._field, [*places, *self._first_number_and_word()]))
+        fields = list(map(self._field, [*self.places(), *self._first_number_and_word()]))
         having = {
             field.level: sum(map(bool, self.values.at(Place(field.level))))
             for field in fields

@@ -38,7 +38,7 @@ def folder_lines(paths: Sequence[str], read: Collection[str] | None, *, is_doubt
     if rest := sum(len(own.paths) for own in branches[MOST_LINES:]):
         yield f"  other folders: {counted(rest, 'image')}"
     if read is not None and len(read) < MOST * len(paths):
-        yield "  other options may read the unread folders, so exclude all that you do not want"
+        yield "  a new reading may take the unread folders, unless you exclude them too"
 
 
 def _kinds(paths: Sequence[str], read: Collection[str] | None) -> frozenset[tuple[int, bool]]:

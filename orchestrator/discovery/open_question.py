@@ -10,7 +10,7 @@ from quorate.orchestrator.discovery.confirmation import Confirmation
 from quorate.orchestrator.discovery.decision import DoubtfulReading, decide
 from quorate.orchestrator.discovery.field_list import Row, folders_of, rows_of
 from quorate.orchestrator.discovery.files import Files
-from quorate.orchestrator.discovery.options import Question
+from quorate.orchestrator.discovery.options import Option, Question
 from quorate.orchestrator.discovery.reading import Choices
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.workers.data._opened_once import remembering_files
@@ -22,6 +22,7 @@ class OpenQuestion:
     """An error, with the lines and the fields that help to answer it.
 
     confirmation: the reading that is in doubt, or else the one that the first answer would give.
+    assumed: that answer.
     """
 
     error: DataError
@@ -29,6 +30,7 @@ class OpenQuestion:
     lines: Sequence[str]
     rows: Sequence[Row]
     confirmation: Confirmation | None = None
+    assumed: Option | None = None
 
     @property
     def needs_page(self) -> bool:
@@ -52,7 +54,7 @@ def open_question(
         with suppress(ConfigError, DataError):
             found = Confirmation(decide(source, option.added_to(choices), cache, is_site=is_site))
             lines = (f"if you add {option}, init reads:", *found.lines)
-            return OpenQuestion(error, found.files, lines, rows_of(found.files), found)
+            return OpenQuestion(error, found.files, lines, rows_of(found.files), found, option)
     with suppress(DataError):
         files = Files(source, choices)
         return OpenQuestion(error, files, folders_of(files), rows_of(files) if files.fields else ())

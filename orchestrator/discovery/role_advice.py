@@ -19,7 +19,6 @@ from quorate.orchestrator.discovery.fields import (
 )
 from quorate.orchestrator.discovery.options import Option, either
 from quorate.orchestrator.discovery.sheets import shape
-from quorate.orchestrator.discovery.trial import Trial
 from quorate.orchestrator.formatting import counted
 from quorate.workers.data.field_values import are_marks
 from quorate.workers.data.images import Images
@@ -41,14 +40,14 @@ def role_advice(decision: Decision) -> list[str]:
         *_unread_with_classes(decision),
         *(list(_parts_as_classes(decision.trial.images)) or _unused_split(decision)),
         *_words_beside_flags(decision),
-        *(list(_with_the_same_counts(decision.trial)) or _with_the_same_names(decision.trial.images)),
+        *(list(_with_the_same_counts(decision)) or _with_the_same_names(decision.trial.images)),
     ]
 
 
 def _parts_as_classes(images: Images) -> Iterator[str]:
-    """A warning for a class such as `test`. Among several classes, `train` is probably a vehicle."""
+    """A warning for a class such as `test`. `valid` may be a real class, and so may `train` among several."""
     for name in filter(part_named, images.classes):
-        if part_named(name) != "train" or len(images.classes) == 2:
+        if part_named(name) == "test" or (part_named(name) == "train" and len(images.classes) == 2):
             cure = "if so, leave its images out with --exclude, or choose other classes with --role class=FIELD"
             yield f"the class {name!r} may be a part of a split ({cure})"
 
@@ -69,10 +68,11 @@ def _unread_with_classes(decision: Decision) -> Iterator[str]:
             return
 
 
-def _with_the_same_counts(trial: Trial) -> Iterator[str]:
+def _with_the_same_counts(decision: Decision) -> Iterator[str]:
     """A warning if two owners have as many images of each class, and that is no balanced design."""
-    images = trial.images
-    if trial.has_simulated_owners or any(doubt.kind == "copies" for doubt in trial.doubts):
+    trial, images = decision.trial, decision.trial.images
+    are_preselected = not (trial.has_simulated_owners or "owner" in decision.files.choices.roles)
+    if not are_preselected or any(doubt.kind == "copies" for doubt in trial.doubts):
         return
     counts, seen = defaultdict[str, Counter[int]](Counter), dict[object, str]()
     for owner, label in zip(images.clients or images.domains, images.labels.tolist(), strict=True):
@@ -123,7 +123,8 @@ def _unused_labels(decision: Decision) -> Iterator[str]:
     agreeing = [field for field, own in zip(columns, values, strict=True) if _agrees(own, labels)]
     if not agreeing:
         titles = {field.title for field, own in zip(columns, values, strict=True) if 2 * own.count("") <= len(own)}
-        titles |= {own.title for own in columns if own.family and own.counts.total() >= MANY * len(images)}
+        of_all_parts = (own for own in columns if own.family and not parts_within(below(own.table, files.tree.root)))
+        titles |= {own.title for own in of_all_parts if own.counts.total() >= MANY * len(images)}
         columns = [field for field in columns if field.title in titles]
         if answers := class_answers(columns):
             yield f"the classes come from the paths, but a table may have them; if so, add {either(answers)}"

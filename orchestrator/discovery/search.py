@@ -5,7 +5,6 @@ from collections.abc import Sequence
 from dataclasses import replace
 from itertools import filterfalse
 from pathlib import Path
-from posixpath import basename
 
 from quorate.orchestrator.discovery.doubts import MOSTLY
 from quorate.orchestrator.discovery.field_list import class_answers
@@ -184,8 +183,8 @@ def _in_folder(files: Files) -> list[Reading]:
 def _has_parts_as_classes(reading: Reading) -> bool:
     """Whether most images would get a class such as `train` or `test`. One class of trains is no evidence."""
     parts = parts_of(reading.classes)
-    has_one_each = len(set(parts.values())) == len(parts)  # unlike `cat_test` and `dog_test`
-    counts = [reading.classes[name] for name in parts if has_one_each or part_named(name)]
+    is_a_split = sorted(parts.values()) in (["test", "train"], ["train", "val"], ["test", "train", "val"])
+    counts = [reading.classes[name] for name in parts if is_a_split or part_named(name)]
     return len(counts) > 1 and sum(counts) > MOSTLY * reading.classes.total()
 
 
@@ -214,23 +213,15 @@ def _without_classes(files: Files) -> DataError:
     if choices.layout:
         return DataError(f"the layout has no {{class}}, and {tree.root} has no table of labels", hint=LAYOUT_HINT)
     candidates = [field for field in class_candidates(files.fields) if not _names_groups(field, tree)]
-    words = [own for own in candidates if isinstance(own, ColumnField) or not any(map(DIGIT.search, own.counts))]
-    other = next(iter(files.joined.problems), None) or other_source(tree.root / path for path in tree.others)
-    if likely := words or [own for own in candidates if not other and _is_short_prefix(own, files)]:
-        return Question(f"{tree.root}: which field has the classes?", [*class_answers(likely), *_as_layout(likely[0])])
-    if other:
+    if words := [own for own in candidates if isinstance(own, ColumnField) or not any(map(DIGIT.search, own.counts))]:
+        return Question(f"{tree.root}: which field has the classes?", [*class_answers(words), *_as_layout(words[0])])
+    if other := next(iter(files.joined.problems), None) or other_source(tree.root / path for path in tree.others):
         return DataError(f"no classes were found, and {other.message}", hint=other.hint)
     folders = {(tree.root / path).parent for path in tree.images}
     if len(folders) == 1 and tree.root not in folders:
         message = f"{tree.root} has a single class, {folders.pop().name!r}: a classifier needs two"
         return DataError(message, hint=LAYOUT_HINT)
     return DataError(f"{tree.root}: paths such as {tree.images[0]} name no classes", hint=LAYOUT_HINT)
-
-
-def _is_short_prefix(field: Field, files: Files) -> bool:
-    """Whether a field is the beginning of the names and has few values, as in `7_0012.png` for the digit 7."""
-    names = {basename(path) for path in files.tree.images}
-    return field.name == "name:1" and len(field.counts) ** 2 <= len(names)
 
 
 def _names_groups(field: Field, tree: FileTree) -> bool:

@@ -15,7 +15,7 @@ from quorate.orchestrator.discovery.labelled import read_labelled
 from quorate.orchestrator.discovery.reading import Choices
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.workers.data.image_index import ImageIndex
-from tests.support.layouts import Found, answers, found, photos, table, texts
+from tests.support.layouts import Found, found, photos, table, texts
 
 
 @pytest.fixture(autouse=True)
@@ -36,7 +36,7 @@ def _stopped() -> tuple[str, str]:
     """What `init` prints when it writes no experiment, and its page."""
     result = CliRunner().invoke(init, ["data"])
     assert isinstance(result.exception, DataError) and not Path("data.yaml").exists()
-    assert "look at the pictures in data.preview.html" in result.stderr
+    assert "look at data.preview.html" in result.stderr
     return result.stderr, Path("data.preview.html").read_text()
 
 
@@ -84,9 +84,19 @@ def test_python_writes_the_page_of_a_question_if_it_is_wanted() -> None:
     assert "How should Quorate read data?" in Path("page.html").read_text()
 
 
-def test_a_few_numbers_before_the_names_are_offered_as_classes() -> None:
-    photos("data/{p}_{i}.png", p=(7, 8))
-    assert _counts(answers("which field has the classes")[0]) == {"7": 5, "8": 5}
+def test_enter_keeps_the_classes_that_were_shown(monkeypatch: pytest.MonkeyPatch) -> None:
+    photos("data/{p}_{c}_{i}.png")
+    monkeypatch.setattr("quorate.orchestrator.cli.choosing.is_terminal", lambda: True)
+    result = CliRunner().invoke(init, ["data"], input="3\n\n\nname:1\n\n", catch_exceptions=False)
+    assert "in a script: --role class=name:2 --role group=name:1" in result.stderr
+    assert "60 images in 6 groups" in result.stdout
+
+
+def test_the_question_stays_if_its_page_cannot_be_written() -> None:
+    photos("data/{p}_{c}_{i}.png")
+    Path("e.preview.html").mkdir()
+    with pytest.raises(DataError, match="which field has the classes"):
+        _with()
 
 
 def test_each_way_to_name_the_files_is_shown_and_the_first_number_is_a_field() -> None:
@@ -141,6 +151,8 @@ def test_a_second_copy_stays_out_when_the_classes_are_chosen() -> None:
     shutil.copytree("data/first", "data/second")
     assert len(_with().images) == len(_with("--role class=folder2").images) == 20
     assert len(_with("--role class=folder2 --role owner=folder1").images) == 40
+    shutil.move("data/second/cat/0.png", "data/second/dog/moved.png")
+    assert len(_with("--role class=folder2").images) == 40
 
 
 def test_owners_with_the_same_uneven_counts_may_be_copies() -> None:
@@ -157,10 +169,11 @@ def test_parts_with_longer_names_are_no_classes() -> None:
     assert "the class 'test' may be a part of a split" in said
 
 
-def test_the_only_folder_beside_test_is_for_training() -> None:
-    photos("data/{s}/{c}/{i}.png", s=("Dataset", "test"))
-    result = _with("--role split=folder1")
-    assert [{path.parts[-3] for path in result.files(part)} for part in ("train", "test")] == [{"Dataset"}, {"test"}]
+def test_a_pattern_spares_the_new_names_and_missing_values() -> None:
+    photos("data/{c}/{i}.png", c=("a_bad", "a_ok", "Defect", "NA"))
+    result = _with("--rename *_bad=defect --rename *=good")
+    assert _counts(result) == {"defect": 10, "good": 5, "NA": 5}
+    assert "renamed to defect: Defect, a_bad\nrenamed to good: a_ok\n" in result.said
 
 
 def test_a_table_that_fits_two_folders_says_so_before_it_is_chosen() -> None:
