@@ -56,17 +56,18 @@ def _of_family(family: Family, search: TableSearch) -> Iterator[ColumnField]:
     sheets = [columns.whole for columns, _ in family.members]
     images = [images_of(columns, fields, search.index) for columns, fields in family.members]
     first = max(sheets, key=lambda sheet: len(sheet.header))
-    flags = {name for columns, _ in family.members for name in columns.flags}
+    flags = family.flags
+    header = [*first.header, *(name for name in flags if plain(name) not in map(plain, first.header))]
 
     def key(place: int) -> str:
-        name = first.header[place]
+        name = header[place]
         return (
             name
             if name in flags or all(plain(name) in map(plain, sheet.header) for sheet in sheets)
             else str(place + 1)
         )
 
-    for place, name in enumerate(first.header):
+    for place, name in enumerate(header):
         if not name or place == first.path:
             continue
         cells: dict[str, str] = {}

@@ -8,7 +8,7 @@ from posixpath import dirname
 from typing import NamedTuple
 
 from quorate.orchestrator.discovery.columns import divide_alike
-from quorate.orchestrator.discovery.fields import MOST, ColumnField, Field, PathFields, below
+from quorate.orchestrator.discovery.fields import HASH, MOST, ColumnField, Field, PathFields, below
 from quorate.orchestrator.discovery.files import Files
 from quorate.orchestrator.discovery.folder_list import folder_lines
 from quorate.orchestrator.discovery.options import Answer, Option, either
@@ -120,7 +120,7 @@ def _typical_paths(paths: Sequence[str]) -> list[str]:
     """One path for each common way to name the files, because `name:2` means something else in each."""
     forms = defaultdict(list)
     for path in (some := sample(paths)):
-        name = shape(stem(path.rpartition("/")[2]))
+        name = shape(HASH.sub("0", stem(path.rpartition("/")[2])))
         forms[re.sub(r"[^\W\d_]+", "a", name)].append(path)
     first, *others = sorted(forms.values(), key=len, reverse=True)[:MOST_FORMS]
     return [own[len(own) // 2] for own in (first, *(own for own in others if len(own) > (1 - MOST) * len(some)))]
@@ -136,10 +136,17 @@ def _which_folder(field: Field | None, files: Files) -> Iterator[str]:
 
 def class_answers(fields: Sequence[Field]) -> list[Answer]:
     """The options that make the first of these fields the classes."""
-    return [
-        (Option(roles={"class": _with_other_parts(own, fields)}), _first(_examples(own), 4))
-        for own in fields[:MOST_ANSWERS]
-    ]
+    answers = dict(_class_answer(own, fields) for own in fields)
+    return [(Option(roles={"class": names}), gives) for names, gives in answers.items()][:MOST_ANSWERS]
+
+
+def _class_answer(field: Field, fields: Sequence[Field]) -> tuple[tuple[str, ...], str]:
+    """Columns with 0 or 1 for one class each are offered together."""
+    if isinstance(field, ColumnField) and field.family and field.title in field.family.flags:
+        columns = (own for own in fields if isinstance(own, ColumnField) and own.table == field.table)
+        if len(names := [own.name for own in columns if own.title in field.family.flags]) > 1:
+            return ("+".join(names),), "or only one of these"
+    return _with_other_parts(field, fields), _first(_examples(field), 4)
 
 
 def _with_other_parts(field: Field, fields: Sequence[Field]) -> tuple[str, ...]:

@@ -9,14 +9,17 @@ from functools import cached_property
 from pathlib import Path
 
 from quorate.orchestrator.discovery.columns import label_rank
+from quorate.orchestrator.discovery.sheets import SAMPLE
 from quorate.orchestrator.discovery.tables import Family
 from quorate.workers.data._group_rules import TableRule
 from quorate.workers.data.joined_tables import Join
 from quorate.workers.data.name_parts import Span
+from quorate.workers.data.name_words import stem
 from quorate.workers.data.part_names import part_named, parts_of
 from quorate.workers.data.path_fields import FILE_NAME, WHOLE_NAME, PathValues, Place
 
 DIGIT = re.compile(r"\d")
+HASH = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}|(?=\d*[a-f])[0-9a-f]{24,}", re.IGNORECASE)
 
 NAME_SPANS = tuple(
     map(
@@ -136,12 +139,23 @@ class PathFields:
     def listed(self) -> list[PathField]:
         """The fields that divide the images, without those that repeat an earlier one."""
         fields = list(map(self._field, [*self.places(), *self._first_number_and_word()]))
+        fields = [field for field in fields if not self._is_piece_of_hash(field)]
         having = {
             field.level: sum(map(bool, self.values.at(Place(field.level))))
             for field in fields
             if field.span in (None, WHOLE_NAME)
         }
         return list(_different(own for own in fields if _is_worth_listing(own, having.get(own.level, 0))))
+
+    def _is_piece_of_hash(self, field: PathField) -> bool:
+        """Whether most values are a few characters out of a random id."""
+        if field.level != FILE_NAME or field.span == WHOLE_NAME:
+            return False
+        step = len(field.values) // SAMPLE + 1
+        pairs = [
+            (stem(path[-1]), value) for path, value in zip(self.values.paths[::step], field.values[::step], strict=True)
+        ]
+        return 2 * sum(len(value) < 8 and value not in HASH.sub("", name) for name, value in pairs) > len(pairs)
 
     def _first_number_and_word(self) -> list[Place]:
         """These differ from the numbered parts if many names begin with a digit, and many others do not."""

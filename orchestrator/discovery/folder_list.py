@@ -7,8 +7,8 @@ from typing import NamedTuple
 from quorate.orchestrator.discovery.fields import MOST
 from quorate.orchestrator.formatting import counted, listed, plain
 
-MOST_LINES, MOST_NAMES = 10, 4
-"""Lines of the list, and folders that one line names."""
+MOST_LINES, MOST_NAMES, MOST_UNREAD = 10, 4, 12
+"""Lines of the list; folders that one line names; and the same if the user may want to exclude them."""
 
 
 class _Branch(NamedTuple):
@@ -61,8 +61,9 @@ def _below(parent: str, paths: Sequence[str], read: Collection[str] | None) -> l
 def _line(branch: _Branch, read: Collection[str] | None) -> str:
     parent, names, paths = branch
     start = f"{parent}{names[0]}/" if len(names) == 1 else parent
-    where = f"{parent}{{{listed(names, MOST_NAMES)}}}/" if len(names) > 1 else start or "./"
     unread = [path for path in paths if read is not None and path not in read]
+    shown = listed(names, MOST_UNREAD if unread else MOST_NAMES)
+    where = f"{parent}{{{shown}}}/" if len(names) > 1 else start or "./"
     share = f"{len(paths) - len(unread):,}" if 0 < len(unread) < len(paths) else "none" if unread else "all"
     state = "" if read is None else f", {share} read"
     examples = unread or paths

@@ -42,8 +42,8 @@ def group_advice(pairs: Pairs, images: Images, files: Files) -> str:
     option = Option(roles={"group": (best.name,), **({"split": ()} if images.parts else {})})
     groups = counted(len(best.counts), "group")
     advice = f"{option} keeps {_tied(best, ties)} of {counted(len(ties), 'such pair')} together, in {groups}"
-    if longer := _with_beginning(best, fields, ties):
-        advice += f"; {longer.name} does so in {len(longer.counts):,} groups"
+    if finer := _finer(best, fields, ties):
+        advice += f"; {finer.name} does so in {len(finer.counts):,}"
     return f"{advice}; to keep the present groups too, name them in a second --role" if any(images.groups) else advice
 
 
@@ -52,11 +52,10 @@ def _may_be_an_id(field: Field) -> bool:
     return not isinstance(field, ColumnField) or is_group_name(field.title) or field.title.lower().endswith("id")
 
 
-def _with_beginning(field: Field, fields: Sequence[Field], ties: Sequence[tuple[int, int]]) -> Field | None:
-    """`name:1..2` for `name:2`, if that tells `cat8_1` from `dog8_1` and keeps as many pairs together."""
-    longer = (own for own in fields if own.name == field.name.replace("name:", "name:1.."))
-    finer = (own for own in longer if len(own.counts) > len(field.counts))
-    return next((own for own in finer if _tied(own, ties) == _tied(field, ties)), None)
+def _finer(field: Field, fields: Sequence[Field], ties: Sequence[tuple[int, int]]) -> Field | None:
+    """The field that keeps as many pairs together in the most groups. `name:2` joins `cat8_1` and `dog8_1`."""
+    finer = (own for own in filter(_may_be_an_id, fields) if len(own.counts) > len(field.counts))
+    return max((own for own in finer if _tied(own, ties) >= _tied(field, ties)), key=_units, default=None)
 
 
 def _best(fields: Sequence[Field], ties: Sequence[tuple[int, int]], images: Images) -> Field | None:

@@ -1,7 +1,7 @@
 """Says which columns and lists are worth showing. The user can choose the others too."""
 
 import re
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Sequence
 from pathlib import Path
 
@@ -19,6 +19,9 @@ COVERED = 1 / 3
 FEW_MEASUREMENTS = 3
 """If a table has more columns with fractions, they are not listed."""
 
+MOST_ALIKE = 3
+"""Listed tables with the same columns and number of images, such as the results of several models."""
+
 FRACTION = re.compile(r"-?\d*\.0*[1-9]\d*(e-\d+)?")
 
 
@@ -31,8 +34,12 @@ def listed_columns(
         tables[field.table].append(field)
     covered = {table: sum(map(any, zip(*(f.values for f in own), strict=True))) for table, own in tables.items()}
     best = max((covered.get(family.file, 0) for family in families), default=0)
-    found = list[ColumnField]()
+    found, alike = list[ColumnField](), Counter[object]()
     for table, own in tables.items():
+        kind = tuple(field.title for field in own), frozenset(parts_within(str(table))), covered[table]
+        alike[kind] += 1
+        if alike[kind] > MOST_ALIKE:
+            continue
         is_chance = not own[0].family and covered[table] < (1 - MOST) * len(own[0].values)
         if not is_chance and (covered[table] >= COVERED * best or parts_within(table.name)):
             useful = _without_measurements([field for field in own if field.divides or _has_marks(field)])

@@ -50,7 +50,7 @@ class Origins:
     @property
     def of_classes(self) -> str:
         """A few words, such as `the column 'dx' of labels.csv`."""
-        flags = [name for table in self._tables[:1] for name in table.roles.flags]
+        flags = dict.fromkeys(name for table in self._tables for name in table.roles.flags)
         file = f" of {_short(self._params['file'])}" if self._tables and not self._is_chosen("class") else ""
         return (f"the columns {', '.join(flags)}" if flags else self._of("class", *TARGETS)) + file
 

@@ -3,6 +3,7 @@
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
+from itertools import filterfalse
 
 from quorate.orchestrator.discovery.columns import divide_alike, label_rank
 from quorate.orchestrator.discovery.decision import Decision
@@ -19,10 +20,11 @@ from quorate.orchestrator.discovery.fields import (
 )
 from quorate.orchestrator.discovery.options import Option, either
 from quorate.orchestrator.discovery.sheets import shape
+from quorate.orchestrator.discovery.tables import NOT_LABELS
 from quorate.orchestrator.formatting import counted
 from quorate.workers.data.field_values import are_marks
 from quorate.workers.data.images import Images
-from quorate.workers.data.name_words import stem
+from quorate.workers.data.name_words import stem, words
 from quorate.workers.data.part_names import part_named, parts_of, parts_within
 from quorate.workers.data.table_columns import is_group_name
 
@@ -125,9 +127,18 @@ def _unused_labels(decision: Decision) -> Iterator[str]:
         titles = {field.title for field, own in zip(columns, values, strict=True) if 2 * own.count("") <= len(own)}
         of_all_parts = (own for own in columns if own.family and not parts_within(below(own.table, files.tree.root)))
         titles |= {own.title for own in of_all_parts if own.counts.total() >= MANY * len(images)}
-        columns = [field for field in columns if field.title in titles]
+        titles = set(filterfalse(NOT_LABELS.search, titles))
+        columns = [own for own in columns if own.title in titles and not _repeats_classes(own, decision)]
         if answers := class_answers(columns):
             yield f"the classes come from the paths, but a table may have them; if so, add {either(answers)}"
+
+
+def _repeats_classes(field: Field, decision: Decision) -> bool:
+    """Whether a column only names some of the images that were read, each with its class."""
+    images = decision.trial.images
+    (values,) = values_of([field], images, decision.files)
+    pairs = zip(values, images.labels.tolist(), strict=True)
+    return sum(words(value) == words(images.classes[label]) for value, label in pairs) == field.counts.total()
 
 
 def _unused_split(decision: Decision) -> Iterator[str]:
@@ -144,9 +155,9 @@ def _unused_split(decision: Decision) -> Iterator[str]:
         option = Option(roles={"split": (best.name, *tables)})
         yield f"the data give a split of {counted(count, 'image')}; to keep it, add {option}"
         return
-    used = {*images.domains, *images.classes}
+    used = {*decision.trial.data.hold_out, *images.classes}
     for field in (own for own in fields if isinstance(own, PathField) and not own.span and len(own.counts) > 1):
-        for value in (value for value in field.counts if part_named(value) == "test" and value not in used):
+        for value in (value for value in field.counts if parts_within(value) == {"test"} and value not in used):
             option = Option(roles={"test": (f"{field.name}={value}",)})
             yield f"the images in the folder {value} are trained on too; exclude it, or test on them with {option}"
             return

@@ -5,7 +5,7 @@ fields go into the parameter `roles`.
 """
 
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -29,6 +29,7 @@ from quorate.workers.data.field_roles import SELECTIONS
 from quorate.workers.data.image_texts import FLAGS
 from quorate.workers.data.layouts import match_layout
 from quorate.workers.data.part_names import part_named
+from quorate.workers.data.path_patterns import PathPattern
 from quorate.workers.data.table_columns import TARGETS
 from quorate.workers.data.train_test_split import PARTS
 
@@ -98,7 +99,7 @@ class Roles:
             return None
         if not (family := columns[0].family) or any(field.table != family.file for field in columns):
             return None
-        if family.has_labels_with_spaces:
+        if family.has_labels_with_spaces or (len(columns) == 1 and family.lacks_somewhere(columns[0].title)):
             return None
         values = {value for field in columns for value in field.counts}
         if len(columns) > 1:
@@ -140,14 +141,19 @@ class Roles:
             layout = [text.replace("{part}", "*") for text in layout]
         if not classes:
             return layout
-        paths = [path for path, name in zip(files.tree.images, self._chosen.values("class"), strict=True) if name]
+        labels = {
+            path: name for path, name in zip(files.tree.images, self._chosen.values("class"), strict=True) if name
+        }
+        paths = list(labels)
         other = without_roles(commonest_layout(files.tree.root, paths), cleared)
         other = ANY_DEPTH if self._chosen.of("split", *PARTS) else other
         if any(own.columns for own in classes):
             return [widened(layout[0], paths, 1.0, other)]
         if not self._chosen.of("split", *PARTS):
-            paths = [path for path in paths if not is_unlabelled_test(path)]
-        return [widened(layout[0], paths, 1 - SMALL_SHARE, other)]
+            paths = _without_unlabelled_test(labels)
+        pattern = PathPattern(text := widened(layout[0], paths, 1 - SMALL_SHARE, other))
+        found = {labels[path] for path in paths if pattern.match(path) is not None}
+        return [ANY_DEPTH if len(found) < 2 <= len({labels[path] for path in paths}) else text]
 
     def _taken(self, layout: Sequence[str]) -> Iterator[str]:
         """The roles of a layout whose values now have another role. Raises DataError if these are the classes."""
@@ -196,3 +202,11 @@ class Roles:
         if (len(fields) == 1 and fields[0].level) or (has_deeper and any(field.level > 0 for field in fields)):
             return None  # a rule counts from the file, so it would miss the folder in deeper paths
         return group_pattern(fields, depths)
+
+
+def _without_unlabelled_test(labels: Mapping[str, str]) -> list[str]:
+    """The paths, without a folder `test` whose images have other values than the classes of the rest."""
+    others = [path for path in labels if not is_unlabelled_test(path)]
+    classes = {labels[path] for path in others}
+    unknown = sum(name not in classes for name in labels.values())
+    return others if unknown > SMALL_SHARE * (len(labels) - len(others)) else list(labels)

@@ -40,15 +40,9 @@ def reading_lines(decision: Decision, more_warnings: Iterable[str] = ()) -> tupl
     is_said = any(doubt.kind == "copies" and doubt.is_grave for doubt in trial.doubts)
     copies = () if is_said else copy_warnings(trial.images, decision.files.tree.root)
     warnings = [f"warning: {text}" for text in (*role_advice(decision), *copies, *more_warnings)]
-    return _shown(
-        [
-            *_found(trial),
-            *_without_a_row(decision),
-            *unused_tables(decision.files, trial.data),
-            *_warnings(trial),
-            *warnings,
-        ]
-    )
+    unused = [*_without_a_row(decision), *unused_tables(decision.files, trial.data)]
+    lines, root = _shown([*_found(trial), *unused, *_warnings(trial), *warnings]), decision.files.tree.root
+    return tuple(line.replace(f" {root}{os.sep}", f" {root.name}{os.sep}") for line in lines)
 
 
 def _without_a_row(decision: Decision) -> list[str]:

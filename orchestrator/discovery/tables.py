@@ -48,6 +48,15 @@ class Family(NamedTuple):
     skipped: Sequence[str] = ()
 
     @property
+    def flags(self) -> list[str]:
+        """The columns with 0 or 1 for one class each. A table may lack some of them."""
+        return list(dict.fromkeys(name for columns, _ in self.members for name in columns.flags))
+
+    def lacks_somewhere(self, flag: str) -> bool:
+        """Whether this is one of these columns, and a table lacks it."""
+        return flag in self.flags and any(flag not in columns.whole.header for columns, _ in self.members)
+
+    @property
     def has_labels_with_spaces(self) -> bool:
         """Whether some lines of `path label` have further words. A few short lines only lack a third cell."""
         sheets = (columns.whole for columns, _ in self.members if not columns.whole.has_header)

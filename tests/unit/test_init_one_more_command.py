@@ -3,6 +3,7 @@
 import re
 import shlex
 import shutil
+import uuid
 from collections import Counter
 from pathlib import Path
 
@@ -209,3 +210,35 @@ def test_the_cells_of_a_table_of_features_are_not_looked_up(monkeypatch: pytest.
     asked, candidates = [], ImageIndex.candidates
     monkeypatch.setattr(ImageIndex, "candidates", lambda *given: asked.append(given) or candidates(*given))
     assert len(_with().images) == 10 and len(asked) < 10_000
+
+
+def test_the_columns_of_all_owners_are_offered_together() -> None:
+    photos("data/{o}/{o}{n}{i}.png", n="ab")
+    table("data/berlin/t.csv", "file,brick,wood", "berlina{i}.png,1,0", "berlinb{i}.png,0,1")
+    table("data/paris/t.csv", "file,metal,brick", "parisa{i}.png,1,0", "parisb{i}.png,0,1")
+    assert "--role class=brick+wood+metal" in _with().said
+    assert _counts(_with("--role class=brick+wood+metal")) == {"brick": 10, "wood": 5, "metal": 5}
+    assert _counts(_with("--role class=metal")) == {"0": 5, "1": 5}
+
+
+def test_pieces_of_random_ids_are_no_fields() -> None:
+    photos("data/{c}/{id}.png", id=[uuid.uuid5(uuid.NAMESPACE_OID, str(n)) for n in range(20)])
+    assert not re.search(r"(?m)^    name:([2-4]|number1|word1) ", _with().said)
+
+
+def test_an_owner_that_is_named_like_a_test_is_offered_as_one() -> None:
+    photos("data/{o}/{c}/{i}.png", o=("cells", "test_second_lab"))
+    assert "test on them with --role test=folder1=test_second_lab" in _with().said
+
+
+def test_test_images_with_the_chosen_classes_in_their_names_are_read() -> None:
+    photos("data/train/{c}/{c}_{i}.png")
+    photos("data/test/{c}_{i}.png")
+    result = _with("--role class=name:1")
+    assert _counts(result) == {"cat": 10, "dog": 10} and "to keep it, add --role split=folder1" in result.said
+
+
+def test_a_chosen_class_may_lie_outside_the_preselected_folder() -> None:
+    photos("data/sick/{s}/{kind}/{i}.png", kind=("rust", "miner"))
+    photos("data/healthy/{i}.png")
+    assert _counts(_with("--role class=folder1")) == {"sick": 20, "healthy": 5}
