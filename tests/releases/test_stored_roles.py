@@ -1,0 +1,32 @@
+"""What release 0.13.0 stored for runs with `roles` and `tables` opens whole.
+
+`runs_of_0_13.tar.xz` is a folder in which commit 39ece9cd ran `logistic` twice on the backbone `tiny`: to its end, and
+until it was interrupted after version 2 of 4. A table of patients, whose ids begin anew at each owner, gives the
+classes and the split. expected.json has what that commit said. The experiments have relative paths. Lock files and the
+cached listings are left out.
+"""
+
+import json
+import tarfile
+from pathlib import Path
+
+import numpy as np
+import pytest
+
+import quorate
+from tests.support.objectives import command
+
+
+@pytest.mark.parametrize("run", ["finished", "interrupted"])
+def test_a_run_ends_and_answers_as_in_its_release(run: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    with tarfile.open(Path(__file__).with_name("runs_of_0_13.tar.xz")) as sample:
+        sample.extraction_filter = getattr(tarfile, "data_filter", None)  # Python 3.11.3 and older have none
+        sample.extractall(tmp_path)
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("QUORATE_CACHE", str(tmp_path / "cache"))
+    if run == "interrupted":
+        command("run", "--resume", run)
+    result, expected = quorate.load(run), json.loads(Path("expected.json").read_text())
+    assert result.accuracy == expected["accuracy"]
+    np.testing.assert_allclose(result.predict_proba(expected["images"]), expected["probabilities"], atol=1e-3)
+    assert "none missing" in command("audit", run)
