@@ -19,6 +19,9 @@ FILES = 50_000
 TABLE = "table/labels.csv"
 """Not beside `data`, where `init` would read it for the folder too."""
 
+UNCLEAR = "unclear/table.csv"
+"""The same rows, with names for the columns that do not say which has the classes."""
+
 BARE = """\
 import os, sys
 from PIL import Image
@@ -39,6 +42,8 @@ def draw(folder: Path) -> None:
         rows.append(f"../{path},{label},{'abcd'[i // 10 % 4]},p{i // 10}")
     (folder / TABLE).parent.mkdir(exist_ok=True)
     (folder / TABLE).write_text("\n".join(rows) + "\n", encoding="utf-8")
+    (folder / UNCLEAR).parent.mkdir(exist_ok=True)
+    (folder / UNCLEAR).write_text("\n".join(["path,kind,place,who", *rows[1:]]) + "\n", encoding="utf-8")
 
 
 def core_seconds(*arguments: str | Path) -> float:
@@ -46,7 +51,11 @@ def core_seconds(*arguments: str | Path) -> float:
     before = resource.getrusage(resource.RUSAGE_CHILDREN)
     with tempfile.TemporaryDirectory() as folder:
         command, variables = [sys.executable, *arguments], os.environ | {"QUORATE_CACHE": folder}
-        subprocess.run(command, cwd=folder, env=variables, stdin=subprocess.DEVNULL, stdout=sys.stderr, check=True)
+        ended = subprocess.run(
+            command, cwd=folder, env=variables, stdin=subprocess.DEVNULL, stdout=sys.stderr, check=False
+        )
+        if not any(Path(folder).glob("*.preview.html")):  # a question ends with exit code 2
+            ended.check_returncode()
     after = resource.getrusage(resource.RUSAGE_CHILDREN)
     return after.ru_utime + after.ru_stime - before.ru_utime - before.ru_stime
 
@@ -54,12 +63,13 @@ def core_seconds(*arguments: str | Path) -> float:
 def main() -> None:
     """Print the table. What the commands print goes to stderr."""
     folder = Path(sys.argv[1]).absolute()
-    if not (folder / TABLE).exists():
+    if not (folder / UNCLEAR).exists():
         draw(folder)
     commands: dict[str, tuple[str | Path, ...]] = {
         "`os.walk`, and `Image.open` of each file": ("-c", BARE, folder / "data"),
         "`quorate init` of the folder": ("-m", "quorate", "init", folder / "data"),
         "`quorate init` of the table": ("-m", "quorate", "init", folder / TABLE),
+        "`quorate init` of a table that needs a question": ("-m", "quorate", "init", folder / UNCLEAR),
     }
     for file in (folder / "data").glob("*/*"):
         file.read_bytes()  # else the first command would pay for the disk

@@ -123,16 +123,18 @@ def _last_of(error: DataError) -> DataError:
 def _propose(images: Path, target: Path, name: str | None, choices: "Choices", *, choose: bool = False) -> "Proposal":
     """The proposal for an experiment of this name, or else for a site. In a terminal, questions are asked."""
     from quorate.orchestrator.discovery.new_experiment import propose, propose_site  # noqa: PLC0415
+    from quorate.workers.data._opened_once import remembering_files  # noqa: PLC0415
 
     path, cache = _relative(images, target.absolute().parent), settings.read().cache
-    try:
-        proposal = propose(images, path, name, cache, choices) if name else propose_site(images, path, cache, choices)
-    except DataError as error:
-        option = _answer(error, images, target, choices, site=not name, choose=choose)
-    else:
-        if not (choose and proposal.confirmation):
-            return proposal
-        option = choosing.ask_roles(proposal.confirmation.rows, proposal.confirmation.files)
+    with remembering_files():
+        try:
+            found = propose(images, path, name, cache, choices) if name else propose_site(images, path, cache, choices)
+        except DataError as error:
+            option = _answer(error, images, target, choices, site=not name, choose=choose)
+        else:
+            if not (choose and found.confirmation):
+                return found
+            option = choosing.ask_roles(found.confirmation.rows, found.confirmation.files)
     return _propose(images, target, name, option.added_to(choices))
 
 

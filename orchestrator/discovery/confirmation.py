@@ -12,6 +12,9 @@ from quorate.orchestrator.discovery.field_list import Row, folders_of, list_of, 
 from quorate.orchestrator.discovery.group_advice import group_advice
 from quorate.orchestrator.discovery.summary import reading_lines
 
+SAME_SHAPES, SEVERAL = 0.9995, 3
+"""If so many pairs have this likeness, the terminal points to them."""
+
 
 class Confirmation:
     """The terminal shows `found`, and the page of `quorate init` shows all."""
@@ -59,6 +62,8 @@ class Confirmation:
     def _alike_images(self) -> Iterator[str]:
         """A warning if the pairs show that images are not independent, with the option that may cure it."""
         if not (warning := pairs_warning(self.pairs)):
+            if (count := sum(pair.likeness >= SAME_SHAPES for pair in self.pairs)) >= SEVERAL:
+                yield f"{count} of the closest pairs on the page have the same shapes (if they are copies, name groups)"
             return
         if any("neighbours" in rule for rule in self.trial.reading.params.get("groups", ())):
             yield f"{warning} (a group may end within a burst; larger groups cut fewer of them)"

@@ -211,6 +211,9 @@ def _name_tables(error: DataError, files: Files) -> None:
     with suppress(DataError):
         tables = [] if files.is_table else tables_among(files.tree)
         tables = [path for path in tables if not path.lower().endswith(".txt")]
+        if isinstance(error, Question) and tables and error.answers[0][0].roles:
+            offered = {own.table for own in files.fields if isinstance(own, ColumnField)}
+            tables = [path for path in tables if files.tree.root / path not in offered]
         if tables and not files.choices.roles and not any(Path(path).name in str(error) for path in tables):
             start = " Tables" if error.message.endswith("?") else "; tables"
             error.message += f"{start} that were seen but not used: {listed(tables, FEW_NAMES)}"

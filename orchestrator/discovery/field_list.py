@@ -3,6 +3,7 @@
 import re
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
+from itertools import compress
 from pathlib import Path
 from posixpath import dirname
 from typing import NamedTuple
@@ -65,7 +66,7 @@ class Row(NamedTuple):
 def rows_of(files: Files, trial: Trial | None = None) -> list[Row]:
     """A row for each field. trial: what was read, whose roles the rows then show. Raises DataError."""
     fields, tree = _without_illustrations(files, trial) if trial else files.fields, files.tree
-    roles = [_role(own, trial) for own in values_of(fields, trial.images, files)] if trial else [""] * len(fields)
+    roles = _roles(fields, files, trial) if trial else [""] * len(fields)
     flags = trial.reading.params.get("label_columns", ()) if trial else ()
     roles = ["class" if field.name in flags else role for field, role in zip(fields, roles, strict=True)]
     rows = [_row(field, role, tree.root) for field, role in zip(fields, roles, strict=True)]
@@ -87,10 +88,15 @@ def folders_of(files: Files, trial: Trial | None = None) -> list[str]:
 
 
 def _without_illustrations(files: Files, trial: Trial) -> list[Field]:
-    """The fields, without what the paths of a few images in unread folders add to them."""
+    """The fields, without what the paths of a few images in unread folders add to them.
+
+    A subfolder beside one that is read is more likely a class that a table lacks.
+    """
     places = set(files.places(trial.images.paths))
     paths = files.tree.images
     folders = {dirname(path) for place, path in enumerate(paths) if place in places}
+    parents = set(map(dirname, folders)) - {""}
+    folders |= {folder for folder in set(map(dirname, paths)) if dirname(folder) in parents}
     kept = [path if dirname(path) in folders else "" for path in paths]
     if not 0 < kept.count("") < (1 - MOST) * len(paths):
         return files.fields
@@ -195,6 +201,15 @@ def _examples(field: Field) -> list[str]:
     values = [shorten(plain(value), LONGEST_VALUE) for value, _ in field.counts.most_common(MOST_VALUES)]
     values = [f"'{value}'" if "," in value else value for value in values]
     return [*values, "..."] if len(field.counts) > MOST_VALUES else sorted(values)
+
+
+def _roles(fields: Sequence[Field], files: Files, trial: Trial) -> list[str]:
+    """A field with further values in unread images is only marked if no other field has its role."""
+    values = values_of(fields, trial.images, files)
+    roles = [_role(own, trial) for own in values]
+    are_exact = [field.counts.keys() <= set(own) for field, own in zip(fields, values, strict=True)]
+    settled = set(compress(roles, are_exact))
+    return [role if is_exact or role not in settled else "" for role, is_exact in zip(roles, are_exact, strict=True)]
 
 
 def _role(values: Sequence[str], trial: Trial) -> str:

@@ -21,31 +21,9 @@ from quorate.workers.data.path_fields import FILE_NAME, WHOLE_NAME, PathValues, 
 DIGIT = re.compile(r"\d")
 HASH = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}|(?=\d*[a-f])[0-9a-f]{24,}", re.IGNORECASE)
 
-NAME_SPANS = tuple(
-    map(
-        Span.parse,
-        [
-            "1",
-            "2",
-            "3",
-            "4",
-            "5",
-            "6",
-            "-1",
-            "1..-1",
-            "1..-2",
-            "-2",
-            "1..2",
-            "1..3",
-            "1..-3",
-            "1..4",
-            "1..5",
-            "1..6",
-            "2..-1",
-            "2..-2",
-        ],
-    )
-)
+_PARTS = ("1", "2", "3", "4", "5", "6", "-1", "1..-1", "1..-2", "-2")
+_RANGES = ("1..2", "1..3", "1..-3", "1..4", "1..5", "1..6", "2..-1", "2..-2")
+NAME_SPANS = tuple(map(Span.parse, (*_PARTS, *_RANGES)))
 FOLDER_SPANS = tuple(map(Span.parse, ["1", "-1", "2", "1..-2"]))
 """The parts of names that are listed. The user can choose any others too."""
 
@@ -139,6 +117,7 @@ class PathFields:
     def listed(self) -> list[PathField]:
         """The fields that divide the images, without those that repeat an earlier one."""
         fields = list(map(self._field, [*self.places(), *self._first_number_and_word()]))
+        fields += self._originals()
         fields = [field for field in fields if not self._is_piece_of_hash(field)]
         having = {
             field.level: sum(map(bool, self.values.at(Place(field.level))))
@@ -146,6 +125,12 @@ class PathFields:
             if field.span in (None, WHOLE_NAME)
         }
         return list(_different(own for own in fields if _is_worth_listing(own, having.get(own.level, 0))))
+
+    def _originals(self) -> list[PathField]:
+        """The ends of the names that a few images share, as `flip_12_3` and `12_3` do."""
+        spans = (span for span in (Span(-2, -1), Span(-3, -1)) if self._have_parts(FILE_NAME, span))
+        fields = (self._field(Place(FILE_NAME, span)) for span in spans)
+        return [own for own in fields if 2 * len(own.counts) <= own.counts.total() <= len(own.counts) ** 1.5][-1:]
 
     def _is_piece_of_hash(self, field: PathField) -> bool:
         """Whether most values are a few characters out of a random id."""
@@ -196,6 +181,8 @@ def _is_worth_listing(field: PathField, names: int) -> bool:
         return True
     is_end = field.span.first > 1 and field.span.last < 0
     if field.counts.total() >= MOST * names and not is_end:
+        return True
+    if field.span == Span(2, 2) and 2 * field.counts.total() > max(names, len(field.counts) ** 2):
         return True
     in_words = sum(count for value, count in field.counts.most_common(MOST_CLASSES) if not DIGIT.search(value))
     return in_words > max(names / 2, 0.8 * field.counts.total())

@@ -19,7 +19,10 @@ from quorate.orchestrator.discovery.reading import Choices
 from quorate.orchestrator.discovery.sheets import shape
 from quorate.orchestrator.discovery.tables import JOINED_NAME, TABLE_NAME, Family, TableSearch, tables_among
 from quorate.schemas.errors import DataError
+from quorate.workers.data._opened_once import remembered
 from quorate.workers.data.file_tree import FileTree, folder_entries, list_files
+from quorate.workers.data.image_index import ImageIndex
+from quorate.workers.data.layouts import match_layout
 from quorate.workers.data.path_patterns import has_fields
 
 MOST_SIDE_TABLES = 20
@@ -30,6 +33,28 @@ ANY_SIZE, SIZE_PER_IMAGE = 500_000, 500
 
 MOST_JOINED = 30
 """Further tables, lists and JSON files for which a join is looked for."""
+
+
+class _Listing:
+    """What does not depend on the roles, so that a question and its answers can share it. Raises DataError."""
+
+    def __init__(self, source: Path, is_table: bool, choices: Choices) -> None:
+        root = choices.root or images_folder(source, choices.encoding) if is_table else source
+        tree, self._layout = list_files(root, choices.exclude), choices.layout
+        self.is_huggingface = not (is_table or choices.layout) and is_huggingface(tree)
+        self.masks = [] if self.is_huggingface else find_masks(tree.root, tree.images)
+        self.masked = masks_among(tree.images, self.masks)
+        masked = set(self.masked)
+        self.tree = replace(tree, images=[path for path in tree.images if path not in masked])
+
+    @cached_property
+    def index(self) -> ImageIndex:
+        return ImageIndex(self.tree.root, match_layout(self.tree, self._layout))
+
+
+@remembered
+def _listed(arguments: tuple[Path, bool, Choices]) -> _Listing:
+    return _Listing(*arguments)
 
 
 class Files:
@@ -43,14 +68,10 @@ class Files:
         self.is_table = not source.is_dir() and (source.exists() or has_fields(str(source)))
         if choices.root and not self.is_table:
             raise DataError(f"{source} is no table", hint="leave out --root, which says where a table's images are")
-        root = choices.root or images_folder(source, choices.encoding) if self.is_table else source
-        tree = list_files(root, choices.exclude)
-        self.is_huggingface = not (self.is_table or choices.layout) and is_huggingface(tree)
-        self.masks = [] if self.is_huggingface else find_masks(tree.root, tree.images)
-        self.masked = masks_among(tree.images, self.masks)
-        masked = set(self.masked)
-        self.tree = replace(tree, images=[path for path in tree.images if path not in masked])
-        self.tables = TableSearch(self.tree, choices)
+        listing = _listed((source, self.is_table, replace(choices, columns={}, classes={}, roles={})))
+        self.tree, self.masks, self.masked = listing.tree, listing.masks, listing.masked
+        self.is_huggingface = listing.is_huggingface
+        self.tables = TableSearch(self.tree, choices, lambda: listing.index)
 
     @cached_property
     def families(self) -> list[Family]:

@@ -22,6 +22,7 @@ from quorate.orchestrator.discovery.layout_roles import (
     widened,
     without_roles,
 )
+from quorate.orchestrator.discovery.options import Option
 from quorate.orchestrator.discovery.reading import COLUMN_OF, Reading
 from quorate.orchestrator.discovery.tables import Family
 from quorate.schemas.errors import DataError
@@ -32,6 +33,9 @@ from quorate.workers.data.part_names import part_named
 from quorate.workers.data.path_patterns import PathPattern
 from quorate.workers.data.table_columns import TARGETS
 from quorate.workers.data.train_test_split import PARTS
+
+TABLE_KEYS = ("file", "skip_tables", "folder_columns", "header", "complete_split", "encoding")
+"""The parameters that say how a table is opened."""
 
 
 class Roles:
@@ -67,6 +71,7 @@ class Roles:
 
     def of_folders(self, layout: Sequence[str], family: Family | None) -> Reading:
         """The reading in which other fields give the classes. layout, family: the preselected ones, for other roles."""
+        family = family if family and (self._files.is_table or self._left_to(family)) else None
         chosen = (self._family_of(own) for own in self._chosen.all if own.role != "group")
         family = next(filter(None, chosen), None) or (family if len(self._chosen.of("class")) < 2 else None)
         family = None if family and family.has_labels_with_spaces else family
@@ -79,18 +84,25 @@ class Roles:
                 reading = reading.changed({"layout": [without_roles(text, ["owner"]) for text in layout]})
             counts = Counter(name for path, name in labels.items() if path in read)
             reading = replace(reading, classes=counts, dropped=[path for path in reading.dropped if path in labels])
-        if family:
-            of_table = self._table_reading(family)
-            table = of_table.params
-            columns = {role: name for role, name in table.get("columns", {}).items() if role not in TARGETS}
-            kept = {
-                key: table[key]
-                for key in ("file", "skip_tables", "folder_columns", "header", "complete_split", "encoding")
-                if key in table
-            }
-            params = {**kept, **reading.params, "columns": {**columns, "label": None}}
-            reading = replace(reading, name="csv", params=params, are_domains_owners=of_table.are_domains_owners)
-        return self._with_other_fields(reading, family)
+        return self._with_other_fields(self._within_table(reading, family) if family else reading, family)
+
+    def _left_to(self, family: Family) -> list[str]:
+        """The preselected roles of some tables that the user has not given to other fields, apart from the class."""
+        columns, fields = family.members[0]
+        roles = {role for role, column in COLUMN_OF.items() if column in columns.roles} | fields.keys()
+        return sorted(roles - self._given - {"class"})
+
+    def _within_table(self, reading: Reading, family: Family) -> Reading:
+        """A reading of folders, limited to the rows of a table that gives other roles than the class."""
+        of_table = self._table_reading(family)
+        columns = {role: name for role, name in of_table.params.get("columns", {}).items() if role not in TARGETS}
+        kept = {key: of_table.params[key] for key in TABLE_KEYS if key in of_table.params}
+        params = {**kept, **reading.params, "columns": {**columns, "label": None}}
+        is_chosen = self._files.is_table or any(self._is_in(family, own) for own in self._chosen.all)
+        if of_table.images < reading.classes.total() and not is_chosen:
+            option = Option(roles=dict.fromkeys(self._left_to(family), ()))
+            reading = reading.changed({}, f"warning: some images have a class but no row; to read them, add {option}")
+        return replace(reading, name="csv", params=params, are_domains_owners=of_table.are_domains_owners)
 
     def _family_of(self, chosen: Chosen) -> Family | None:
         """The table whose `columns` can give this role, if there is one."""

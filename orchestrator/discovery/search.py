@@ -25,7 +25,6 @@ from quorate.orchestrator.discovery.reading import Choices, Reading
 from quorate.orchestrator.discovery.renames import with_renames
 from quorate.orchestrator.discovery.roles import Roles
 from quorate.orchestrator.discovery.split_lists import with_lists
-from quorate.orchestrator.discovery.tables import Family
 from quorate.schemas.errors import DataError
 from quorate.schemas.names import separator_variants
 from quorate.workers.data.file_tree import FileTree, left_out
@@ -34,7 +33,6 @@ from quorate.workers.data.other_sources import other_source
 from quorate.workers.data.part_names import part_named, parts_of
 from quorate.workers.data.path_fields import FILE_NAME, Place
 from quorate.workers.data.path_patterns import PathPattern, literal
-from quorate.workers.data.table_columns import TARGETS
 
 COVERAGE = 4.0
 """What it adds to the score of a reading to have as many images as the largest one."""
@@ -102,18 +100,12 @@ def _chosen(files: Files) -> Reading:
         if best
         else files.choices.layout or [commonest_layout(files.tree.root, files.tree.images)]
     )
-    reading = roles.of_folders(layout, family if family and (files.is_table or _has_other_roles(family)) else None)
+    reading = roles.of_folders(layout, family)
     if best and "exclude" in best.params:  # folders of images without a label
         unlabelled = set(masks_among(reading.dropped, best.params["exclude"]))
         reading = replace(reading, dropped=[path for path in reading.dropped if path not in unlabelled])
         return reading.changed({"exclude": best.params["exclude"]}, *best.notes)
     return reading
-
-
-def _has_other_roles(family: Family) -> bool:
-    """Whether tables give more than the classes."""
-    columns, fields = family.members[0]
-    return bool(fields or columns.roles.keys() - {"path", *TARGETS})
 
 
 def _excluding(reading: Reading, patterns: list[str], notes: list[str]) -> Reading:

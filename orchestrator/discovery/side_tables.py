@@ -19,7 +19,7 @@ SAMPLE = 300
 def joined_columns(
     file: Path, root: Path, paths: Sequence[str], encoding: str | None, *, only_named: bool = False
 ) -> Iterator[tuple[TableRule, Sequence[str]]]:
-    """A rule for each column, with the key that it gives each image. only_named: only columns such as `patient`."""
+    """A rule for each column, with the cell of each image. only_named: the keys of columns such as `patient`."""
     if (sheet := _sheet(file, encoding)) is None and encoding is None:
         sheet = _sheet(file, encoding := "latin-1")  # any encoding keeps different groups apart
     columns = [i for i, name in enumerate(sheet.header if sheet else ()) if name]
@@ -35,7 +35,8 @@ def joined_columns(
     for column in (column for column in columns if column not in key):
         rule = TableRule(table=table, image=image, column=sheet.header[column], encoding=encoding)
         cells = sheet.values(column)
-        yield rule, [cell_of(own, cells) for own in rows]
+        keys = [cell_of(own, cells) for own in rows]
+        yield rule, keys if only_named else [found and cells[own[0]] for found, own in zip(keys, rows, strict=True)]
 
 
 def _sheet(file: Path, encoding: str | None) -> Sheet | None:

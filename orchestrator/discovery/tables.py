@@ -2,7 +2,7 @@
 
 import re
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from functools import cached_property
 from pathlib import Path
 from posixpath import basename, splitext
@@ -68,14 +68,16 @@ class Family(NamedTuple):
 class TableSearch:
     """Finds the tables that name the images of a tree. problems: why files could not be read as tables."""
 
-    def __init__(self, tree: FileTree, choices: Choices) -> None:
-        self.tree, self.choices = tree, choices
+    def __init__(self, tree: FileTree, choices: Choices, index: Callable[[], ImageIndex] | None = None) -> None:
+        self.tree, self.choices, self._shared_index = tree, choices, index
         self.problems: list[DataError] = []
         self._opened: dict[Path, Columns | None] = {}
 
     @cached_property
     def index(self) -> ImageIndex:
         """The images that a table may name. Raises DataError."""
+        if self._shared_index:
+            return self._shared_index()
         return ImageIndex(self.tree.root, match_layout(self.tree, self.choices.layout))
 
     def readings(self) -> list[Reading]:

@@ -73,7 +73,7 @@ def _digest(path: Path) -> object:
 @remembered
 def signature(path: Path) -> int:
     """A number that files with the same content share. It depends on their size and on their middle."""
-    with suppress(OSError), path.open("rb") as file:
+    with suppress(OSError), open(path, "rb", buffering=0) as file:
         size = file.seek(0, 2)
         file.seek(size // 2)
         return hash((size, file.read(512)))

@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 from click.testing import CliRunner
+from PIL import Image, ImageOps
 
 import quorate
 from quorate.orchestrator.cli.init import init
@@ -242,3 +243,25 @@ def test_a_chosen_class_may_lie_outside_the_preselected_folder() -> None:
     photos("data/sick/{s}/{kind}/{i}.png", kind=("rust", "miner"))
     photos("data/healthy/{i}.png")
     assert _counts(_with("--role class=folder1")) == {"sick": 20, "healthy": 5}
+
+
+def test_a_table_without_a_role_no_longer_limits_the_images() -> None:
+    photos("data/{c}/{s}{i}.png", s=("train", "test", "new"), i=range(2))
+    photos("data/{c}/{s}{i}.png", i=range(12))
+    table("data/t.csv", "path,label,split", "{c}/{s}{i}.png,{c},{s}", i=range(12))
+    kept = _with("--role class=folder1")
+    assert len(kept.images) == 48 and "have a class but no row; to read them, add --role split=\n" in kept.said
+    assert len(_with("--role class=folder1 --role split=").images) == 52
+
+
+def test_the_name_of_an_original_is_a_field_behind_any_prefix() -> None:
+    photos("data/{c}/{prefix}{c}_{p}_{i}.png", prefix=("", "flip_", "turn_90_"))
+    assert re.search(r"name:-3\.\.-1 +60 values", _with().said)
+    assert len(set(_with("--role group=name:-3..-1").images.groups)) == 60
+
+
+def test_a_few_mirrored_copies_across_the_split_are_pointed_out() -> None:
+    photos("data/{s}/{c}/{s}{i}.png")
+    for i in range(3):
+        ImageOps.mirror(Image.open(f"data/train/cat/train{i}.png")).save(f"data/test/cat/x{i}.png")
+    assert "3 of the closest pairs on the page have the same shapes" in _with().said

@@ -4,9 +4,9 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
 from functools import wraps
-from pathlib import Path
 from typing import Any, TypeVar, cast
 
+K = TypeVar("K")
 T = TypeVar("T")
 
 _RESULTS: ContextVar[dict[tuple[object, str], Any] | None] = ContextVar("results", default=None)
@@ -23,11 +23,11 @@ def remembering_files() -> Iterator[None]:
         _RESULTS.reset(token)
 
 
-def remembered(read: Callable[[Path], T]) -> Callable[[Path], T]:
-    """A function of a file whose results are kept within `remembering_files`. Errors are not kept."""
+def remembered(read: Callable[[K], T]) -> Callable[[K], T]:
+    """A function of files whose results `remembering_files` keeps by its argument's text. Errors are not kept."""
 
     @wraps(read)
-    def cached(path: Path) -> T:
+    def cached(path: K) -> T:
         results = _RESULTS.get()
         if results is None:
             return read(path)
