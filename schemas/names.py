@@ -33,7 +33,9 @@ def normalise_name(text: str) -> str:
 @lru_cache(maxsize=8192)
 def reading(name: str) -> str:
     """A key that is equal for all names that look the same."""
-    seen = name if name.isascii() else "".join(c for c in JOINERS.sub("", name) if unicodedata.category(c) != "Cf")
+    if name.isascii():
+        return " ".join(name.lower().split())
+    seen = "".join(c for c in JOINERS.sub("", name) if unicodedata.category(c) != "Cf")
     folded = unicodedata.normalize("NFKC", unicodedata.normalize("NFKC", seen).casefold()).translate(TYPED)
     return " ".join(folded.replace("i\u0307", "i").split())  # the Turkish capital \u0130 in lower case
 

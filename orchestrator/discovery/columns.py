@@ -167,7 +167,7 @@ class Columns:
             hint = "columns can be joined if each has 0 or 1 for one class"
             raise DataError(f"{self.sheet.file}: the column {other!r} has other values than 0 and 1", hint=hint)
         columns = {name: i for name in self._chosen_flags or names if (i := self.sheet.index_of(name)) in self._free}
-        return columns if len(columns) > 1 else {}
+        return columns if len(columns) > 1 or self._chosen_flags else {}
 
     def _distinct(self, column: int) -> int:
         return len(set(self.sheet.values(column)) - {""})

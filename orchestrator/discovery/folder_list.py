@@ -37,7 +37,8 @@ def folder_lines(paths: Sequence[str], read: Collection[str] | None, *, is_doubt
     yield from (_line(own, read) for own in branches[:MOST_LINES])
     if rest := sum(len(own.paths) for own in branches[MOST_LINES:]):
         yield f"  other folders: {counted(rest, 'image')}"
-    if read is not None and len(read) < MOST * len(paths):
+    unread = (own for own in branches if read is not None and not any(path in read for path in own.paths))
+    if sum(len(own.paths) for own in unread if own.names) > (1 - MOST) * len(paths):
         yield "  a new reading may take the unread folders, unless you exclude them too"
 
 

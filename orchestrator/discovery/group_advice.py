@@ -43,7 +43,7 @@ def group_advice(pairs: Pairs, images: Images, files: Files) -> str:
     groups = counted(len(best.counts), "group")
     advice = f"{option} keeps {_tied(best, ties)} of {counted(len(ties), 'such pair')} together, in {groups}"
     if finer := _finer(best, fields, ties):
-        advice += f"; {finer.name} does so in {len(finer.counts):,}"
+        advice += f"; so does the field {finer.name}, in {len(finer.counts):,} groups"
     return f"{advice}; to keep the present groups too, name them in a second --role" if any(images.groups) else advice
 
 

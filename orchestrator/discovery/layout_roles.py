@@ -1,16 +1,21 @@
 """Fits patterns to the roles that the user has chosen."""
 
 import re
-from collections.abc import Collection, Sequence
+from collections import Counter
+from collections.abc import Collection, Mapping, Sequence
 from pathlib import Path
-from statistics import mode
+from posixpath import commonpath, dirname, join
+from statistics import median, mode
 
 from quorate.orchestrator.discovery.fields import PathField
 from quorate.orchestrator.discovery.levels import layout_of, levels_of
 from quorate.workers.data.path_fields import Place
-from quorate.workers.data.path_patterns import PathPattern
+from quorate.workers.data.path_patterns import PathPattern, literal
 
 ANY_DEPTH = "**/*"
+
+FEWEST_IMAGES = 5
+"""Of a class that is worth another layout."""
 
 
 def without_roles(pattern: str, roles: Collection[str]) -> str:
@@ -46,6 +51,27 @@ def widened(layout: str, paths: Sequence[str], share: float, other: str) -> str:
     counts = [sum(own is not None for own in map(PathPattern(text).match, paths)) for text in choices]
     fitting = (text for text, count in zip(choices, counts, strict=True) if count and count >= share * max(counts))
     return next(fitting, ANY_DEPTH)
+
+
+def with_all_classes(layout: str, labels: Mapping[str, str]) -> list[str]:
+    """A layout, widened if it misses whole classes that lie at another depth. labels: the chosen class of each path."""
+    pattern = PathPattern(layout)
+    unread = {path: name for path, name in labels.items() if pattern.match(path) is None}
+    read = Counter(labels.values()) - Counter(unread.values())
+    if len(read) < 2 <= len(set(labels.values())):
+        return [ANY_DEPTH]
+    if not read or set(pattern.fields) - {"group"} or "{part}" in layout:
+        return [layout]
+    top = join(commonpath([dirname(path) for path in labels if path not in unread]), "")
+    lost = set(lost_classes(read, Counter(name for path, name in unread.items() if path.startswith(top))))
+    folders = sorted({dirname(path) for path, name in unread.items() if name in lost and path.startswith(top)})
+    return [without_roles(layout, ["group"]), *(join(literal(own), "*") for own in folders)] if folders else [layout]
+
+
+def lost_classes(read: Counter[str], unread: Counter[str]) -> list[str]:
+    """The values that only unread images have, and too many of them to be illustrations."""
+    fewest = max(FEWEST_IMAGES, median(read.values() or [0]) / 4)
+    return sorted(name for name, count in unread.items() if name not in read and count >= fewest)
 
 
 def group_pattern(fields: Sequence[PathField], depths: Sequence[int]) -> str | None:

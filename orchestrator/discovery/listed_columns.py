@@ -7,7 +7,7 @@ from pathlib import Path
 
 from quorate.orchestrator.discovery.columns import divide_alike
 from quorate.orchestrator.discovery.fields import MOST, ColumnField, Field
-from quorate.orchestrator.discovery.tables import Family
+from quorate.orchestrator.discovery.tables import NOT_LABELS, Family
 from quorate.workers.data.field_values import are_marks
 from quorate.workers.data.layouts import matching_files
 from quorate.workers.data.part_names import parts_within
@@ -20,7 +20,10 @@ FEW_MEASUREMENTS = 3
 """If a table has more columns with fractions, they are not listed."""
 
 MOST_ALIKE = 3
-"""Listed tables with the same columns and number of images, such as the results of several models."""
+"""Listed tables with the same columns, if one of these is called like `prediction`."""
+
+FEWEST_ROWS = 10
+"""A table with numbers may name fewer images by chance."""
 
 FRACTION = re.compile(r"-?\d*\.0*[1-9]\d*(e-\d+)?")
 
@@ -36,11 +39,13 @@ def listed_columns(
     best = max((covered.get(family.file, 0) for family in families), default=0)
     found, alike = list[ColumnField](), Counter[object]()
     for table, own in tables.items():
-        kind = tuple(field.title for field in own), frozenset(parts_within(str(table))), covered[table]
-        alike[kind] += 1
+        kind = tuple(field.title for field in own)
+        alike[kind] += any(map(NOT_LABELS.search, kind))
         if alike[kind] > MOST_ALIKE:
             continue
-        is_chance = not own[0].family and covered[table] < (1 - MOST) * len(own[0].values)
+        is_chance = (not own[0].family or covered[table] < FEWEST_ROWS) and covered[table] < (1 - MOST) * len(
+            own[0].values
+        )
         if not is_chance and (covered[table] >= COVERED * best or parts_within(table.name)):
             useful = _without_measurements([field for field in own if field.divides or _has_marks(field)])
             found += [field for field in useful if field.family or not any(_repeats(field, other) for other in found)]

@@ -20,21 +20,30 @@ def with_renames(reading: Reading, renames: Mapping[str, str]) -> Reading:
 
 
 def with_patterns_applied(reading: Reading, renames: Mapping[str, str], classes: Collection[str]) -> Reading:
-    """classes: those that the reading gives. An exact name wins, and then the longest pattern. Raises ConfigError.
-
-    No pattern changes a class that has one of the new names already, or that may stand for a missing value.
-    """
-    patterns, found = reading.rename_patterns, dict[str, str]()
-    for pattern in sorted(patterns, key=lambda old: -len(old.replace("*", ""))):
-        if "*" in patterns[pattern]:
-            raise ConfigError(f"the new name for {pattern!r} has a star", hint="write one name for all that fit")
-        if not (fitting := [name for name in classes if fits_pattern(name, pattern) and name not in MAYBE_MISSING]):
-            raise ConfigError(f"no class fits {pattern!r}", hint=f"the classes are {listed(sorted(classes))}")
-        found = {name: matching_name(name, renames.values()) or patterns[pattern] for name in fitting} | found
-    found = {old: new for old, new in sorted(found.items()) if old != new}
+    """classes: those that the reading gives, after the exact renames. Raises ConfigError."""
+    patterns = reading.rename_patterns
+    if starred := next((old for old, new in patterns.items() if "*" in new), None):
+        raise ConfigError(f"the new name for {starred!r} has a star", hint="write one name for all that fit")
+    found = {old: new for old in sorted(classes) if (new := _new_name(old, patterns, renames.values())) != old}
     notes = [f"renamed to {new}: {listed([old for old in found if found[old] == new])}" for new in set(found.values())]
+    unused = (old for old in patterns if not any(fits_pattern(name, old) for name in classes))
+    notes += [f"warning: no class fits the pattern {old!r}" for old in unused]
     found |= {old: found[new] for old, new in reading.params.get("classes", {}).items() if new in found}
     return replace(_renamed(reading, found), rename_patterns={}).changed({}, *sorted(notes))
+
+
+def _new_name(name: str, patterns: Mapping[str, str], new_names: Collection[str]) -> str:
+    """The longest pattern wins. A lone `*` spares the new names, and missing values. Raises ConfigError."""
+    fitting = (old for old in patterns if fits_pattern(name, old))
+    if not (pattern := max(fitting, key=lambda old: len(old.replace("*", "")), default=None)):
+        return name
+    own = matching_name(name, new_names)
+    if pattern == "*":
+        return own or (name if name in MAYBE_MISSING else patterns[pattern])
+    if own not in (None, patterns[pattern]):
+        message = f"{name!r} is one of the new names, and also fits {pattern!r}"
+        raise ConfigError(message, hint="narrow that pattern, or rename these classes one by one")
+    return patterns[pattern]
 
 
 def _renamed(reading: Reading, names: Mapping[str, str]) -> Reading:

@@ -155,12 +155,19 @@ def _unused_split(decision: Decision) -> Iterator[str]:
         option = Option(roles={"split": (best.name, *tables)})
         yield f"the data give a split of {counted(count, 'image')}; to keep it, add {option}"
         return
-    used = {*decision.trial.data.hold_out, *images.classes}
+    used = {*decision.trial.data.hold_out, *images.classes, *decision.trial.reading.params.get("classes", ())}
+    used |= set(images.clients) if "owner" in files.choices.roles else set()
     for field in (own for own in fields if isinstance(own, PathField) and not own.span and len(own.counts) > 1):
-        for value in (value for value in field.counts if parts_within(value) == {"test"} and value not in used):
+        for value in (value for value in _maybe_for_testing(field) if value not in used):
             option = Option(roles={"test": (f"{field.name}={value}",)})
             yield f"the images in the folder {value} are trained on too; exclude it, or test on them with {option}"
             return
+
+
+def _maybe_for_testing(field: Field) -> list[str]:
+    """The folders with `test` in their names, or the only one beside `train`."""
+    others = [value for value in field.counts if part_named(value) != "train"]
+    return others if len(others) == 1 else [value for value in others if parts_within(value) == {"test"}]
 
 
 def _test_table(split: Field, decision: Decision) -> dict[str, int]:

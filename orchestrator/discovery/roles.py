@@ -5,7 +5,7 @@ fields go into the parameter `roles`.
 """
 
 from collections import Counter
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -19,18 +19,20 @@ from quorate.orchestrator.discovery.layout_roles import (
     ANY_DEPTH,
     commonest_layout,
     group_pattern,
+    lost_classes,
     widened,
+    with_all_classes,
     without_roles,
 )
 from quorate.orchestrator.discovery.options import Option
 from quorate.orchestrator.discovery.reading import COLUMN_OF, Reading
 from quorate.orchestrator.discovery.tables import Family
+from quorate.orchestrator.formatting import listed
 from quorate.schemas.errors import DataError
 from quorate.workers.data.field_roles import SELECTIONS
 from quorate.workers.data.image_texts import FLAGS
 from quorate.workers.data.layouts import match_layout
 from quorate.workers.data.part_names import part_named
-from quorate.workers.data.path_patterns import PathPattern
 from quorate.workers.data.table_columns import TARGETS
 from quorate.workers.data.train_test_split import PARTS
 
@@ -75,8 +77,10 @@ class Roles:
         chosen = (self._family_of(own) for own in self._chosen.all if own.role != "group")
         family = next(filter(None, chosen), None) or (family if len(self._chosen.of("class")) < 2 else None)
         family = None if family and family.has_labels_with_spaces else family
-        tree, layout = self._files.tree, self._layout(layout)
-        reading = reading_of(tree, layout)
+        cleared = self._not_in_paths | set(self._taken(layout))
+        preselected = [without_roles(text, cleared) for text in layout]
+        tree, layout = self._files.tree, self._layout(preselected, cleared)
+        reading = reading_of(tree, layout).changed({}, *_lost_roles(preselected, layout))
         if classes := self._chosen.values("class"):
             read = match_layout(tree, layout)
             labels = {path: name for path, name in zip(tree.images, classes, strict=True) if name}
@@ -84,6 +88,10 @@ class Roles:
                 reading = reading.changed({"layout": [without_roles(text, ["owner"]) for text in layout]})
             counts = Counter(name for path, name in labels.items() if path in read)
             reading = replace(reading, classes=counts, dropped=[path for path in reading.dropped if path in labels])
+            lost = lost_classes(counts, Counter(labels[path] for path in reading.dropped))
+            if lost and not self._files.choices.layout:
+                cure = f"if these are classes too, add {Option(layout=(ANY_DEPTH,))}"
+                reading = reading.changed({}, f"warning: no image is read for {listed(lost)} ({cure})")
         return self._with_other_fields(self._within_table(reading, family) if family else reading, family)
 
     def _left_to(self, family: Family) -> list[str]:
@@ -99,9 +107,10 @@ class Roles:
         kept = {key: of_table.params[key] for key in TABLE_KEYS if key in of_table.params}
         params = {**kept, **reading.params, "columns": {**columns, "label": None}}
         is_chosen = self._files.is_table or any(self._is_in(family, own) for own in self._chosen.all)
-        if of_table.images < reading.classes.total() and not is_chosen:
-            option = Option(roles=dict.fromkeys(self._left_to(family), ()))
-            reading = reading.changed({}, f"warning: some images have a class but no row; to read them, add {option}")
+        if of_table.images < reading.classes.total() and not (is_chosen or self._files.choices.columns):
+            roles = self._left_to(family)
+            cure = f"{Option(roles=dict.fromkeys(roles, ()))} reads them, but drops the table's {' and '.join(roles)}"
+            reading = reading.changed({}, f"warning: some images have a class but no row, and are left out ({cure})")
         return replace(reading, name="csv", params=params, are_domains_owners=of_table.are_domains_owners)
 
     def _family_of(self, chosen: Chosen) -> Family | None:
@@ -142,11 +151,9 @@ class Roles:
         chosen = (field for own in self._chosen.all if own.role != "skip" for field in own.fields)
         return "owner" not in self._not_in_paths and not any(names <= field.counts.keys() for field in chosen)
 
-    def _layout(self, layout: Sequence[str]) -> list[str]:
-        """The layout without the roles that other fields have now. Raises DataError if that leaves no classes."""
+    def _layout(self, layout: list[str], cleared: Collection[str]) -> list[str]:
+        """A preselected layout without the cleared roles, changed so that it finds the images with a chosen class."""
         files, classes = self._files, self._chosen.of("class")
-        cleared = self._not_in_paths | set(self._taken(layout))
-        layout = [without_roles(text, cleared) for text in layout]
         if files.choices.layout:
             return layout
         if any(not own.columns for own in self._chosen.of("split", *PARTS)):
@@ -162,10 +169,9 @@ class Roles:
         if any(own.columns for own in classes):
             return [widened(layout[0], paths, 1.0, other)]
         if not self._chosen.of("split", *PARTS):
-            paths = _without_unlabelled_test(labels)
-        pattern = PathPattern(text := widened(layout[0], paths, 1 - SMALL_SHARE, other))
-        found = {labels[path] for path in paths if pattern.match(path) is not None}
-        return [ANY_DEPTH if len(found) < 2 <= len({labels[path] for path in paths}) else text]
+            paths = [path for path in paths if not is_unlabelled_test(path)]
+        text = widened(layout[0], paths, 1 - SMALL_SHARE, other)
+        return with_all_classes(text, {path: labels[path] for path in paths})
 
     def _taken(self, layout: Sequence[str]) -> Iterator[str]:
         """The roles of a layout whose values now have another role. Raises DataError if these are the classes."""
@@ -216,9 +222,8 @@ class Roles:
         return group_pattern(fields, depths)
 
 
-def _without_unlabelled_test(labels: Mapping[str, str]) -> list[str]:
-    """The paths, without a folder `test` whose images have other values than the classes of the rest."""
-    others = [path for path in labels if not is_unlabelled_test(path)]
-    classes = {labels[path] for path in others}
-    unknown = sum(name not in classes for name in labels.values())
-    return others if unknown > SMALL_SHARE * (len(labels) - len(others)) else list(labels)
+def _lost_roles(before: Sequence[str], after: Sequence[str]) -> Iterator[str]:
+    for role in ("owner", "group"):
+        if f"{{{role}" in before[0] and f"{{{role}" not in after[0]:
+            cure = f"to keep them, add --role {role}=FIELD"
+            yield f"warning: the {role}s of the layout {before[0]} are dropped, because it misses some images ({cure})"

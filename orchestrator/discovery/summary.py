@@ -101,7 +101,7 @@ def _parts(trial: Trial) -> str:
         val = sum(len(owner.parts.val) for owner in trial.owners.clients.values())
         sizes["train"], sizes["val"] = sizes["train"] + sizes["val"] - val, val
     counts = [f"{part} ({sizes[part]:,})" for part in PARTS if sizes[part]]
-    given = f"; the data give {sizes['train'] + sizes['val']:,} for training" * trial.images.is_val_added
+    given = f"; val is part of the {sizes['train'] + sizes['val']:,} given for training" * trial.images.is_val_added
     return f": {', '.join(counts)}{given}" if counts else ""
 
 

@@ -20,6 +20,7 @@ from quorate.workers.data.image_index import ImageIndex
 from quorate.workers.data.layouts import match_layout, matching_files
 from quorate.workers.data.part_names import part_named
 from quorate.workers.data.path_patterns import Fields, PathPattern
+from quorate.workers.data.table_columns import plain
 
 TABLE_NAME = re.compile(r".*\.(csv|tsv|txt|lst|xlsx?|xlsb|ods)", re.IGNORECASE)
 JOINED_NAME = re.compile(rf"{TABLE_NAME.pattern}|.*\.jsonl?", re.IGNORECASE)
@@ -54,7 +55,8 @@ class Family(NamedTuple):
 
     def lacks_somewhere(self, flag: str) -> bool:
         """Whether this is one of these columns, and a table lacks it."""
-        return flag in self.flags and any(flag not in columns.whole.header for columns, _ in self.members)
+        headers = (map(plain, columns.whole.header) for columns, _ in self.members)
+        return flag in self.flags and any(plain(flag) not in header for header in headers)
 
     @property
     def has_labels_with_spaces(self) -> bool:

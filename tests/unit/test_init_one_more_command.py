@@ -123,8 +123,9 @@ def test_a_class_with_a_star_is_no_pattern_and_a_pattern_must_fit() -> None:
     photos("data/{i}{n}.png", n=range(3))
     table("data/t.csv", "path,label", "{i}0.png,A*", "{i}1.png,A", "{i}2.png,B")
     assert _counts(_with("--rename A*=top")) == {"top": 5, "A": 5, "B": 5}
-    with pytest.raises(ConfigError, match=r"no class fits 'C\*' \(the classes are A, A\*, B"):
-        _with("--rename C*=low")
+    assert "warning: no class fits the pattern 'C*'" in _with("--rename C*=low").said
+    with pytest.raises(ConfigError, match="'B' is one of the new names, and also fits"):
+        _with("--rename *A=B --rename B*=C")
 
 
 def test_evaluate_renames_by_patterns_too() -> None:
@@ -220,6 +221,7 @@ def test_the_columns_of_all_owners_are_offered_together() -> None:
     assert "--role class=brick+wood+metal" in _with().said
     assert _counts(_with("--role class=brick+wood+metal")) == {"brick": 10, "wood": 5, "metal": 5}
     assert _counts(_with("--role class=metal")) == {"0": 5, "1": 5}
+    assert Counter(_with("--role class=wood+metal").images.texts) == {(): 10, ("wood",): 5, ("metal",): 5}
 
 
 def test_pieces_of_random_ids_are_no_fields() -> None:
@@ -232,11 +234,12 @@ def test_an_owner_that_is_named_like_a_test_is_offered_as_one() -> None:
     assert "test on them with --role test=folder1=test_second_lab" in _with().said
 
 
-def test_test_images_with_the_chosen_classes_in_their_names_are_read() -> None:
-    photos("data/train/{c}/{c}_{i}.png")
-    photos("data/test/{c}_{i}.png")
-    result = _with("--role class=name:1")
-    assert _counts(result) == {"cat": 10, "dog": 10} and "to keep it, add --role split=folder1" in result.said
+def test_owners_are_not_dropped_in_silence() -> None:
+    photos("data/{o}/train/{c}/{i}.png", i=range(10))
+    photos("data/{o}/test/{c}_{i}.png")
+    options = "--role class=folder3 --role class=name:1 --role split=folder2"
+    assert "are dropped, because it misses some images (to keep them, add --role owner=FIELD)" in _with(options).said
+    assert Counter(_with(f"{options} --role owner=folder1").images.clients) == {"berlin": 30, "paris": 30}
 
 
 def test_a_chosen_class_may_lie_outside_the_preselected_folder() -> None:
@@ -250,7 +253,7 @@ def test_a_table_without_a_role_no_longer_limits_the_images() -> None:
     photos("data/{c}/{s}{i}.png", i=range(12))
     table("data/t.csv", "path,label,split", "{c}/{s}{i}.png,{c},{s}", i=range(12))
     kept = _with("--role class=folder1")
-    assert len(kept.images) == 48 and "have a class but no row; to read them, add --role split=\n" in kept.said
+    assert len(kept.images) == 48 and "--role split= reads them, but drops the table's split" in kept.said
     assert len(_with("--role class=folder1 --role split=").images) == 52
 
 
@@ -265,3 +268,23 @@ def test_a_few_mirrored_copies_across_the_split_are_pointed_out() -> None:
     for i in range(3):
         ImageOps.mirror(Image.open(f"data/train/cat/train{i}.png")).save(f"data/test/cat/x{i}.png")
     assert "3 of the closest pairs on the page have the same shapes" in _with().said
+
+
+def test_a_chosen_class_at_another_depth_is_read_but_illustrations_are_not() -> None:
+    photos("data/kind{n}/images/{i}.png", n="abcdefghijklmnopqrstuvwxyzäöü")
+    photos("data/flat/{i}.png")
+    photos("data/docs/plot.png")
+    counts = _counts(_with("--role class=folder1"))
+    assert len(counts) == 30 and counts["flat"] == 5
+
+
+def test_a_chosen_class_outside_the_split_is_named() -> None:
+    photos("data/{s}/{c}/{i}.png")
+    photos("data/bird/{i}.png")
+    assert "no image is read for bird (if these are classes too, add --layout" in _with("--role class=folder-1").said
+    assert _counts(_with("--role class=folder-1 --layout **/*"))["bird"] == 5
+
+
+def test_the_only_folder_beside_train_is_offered_as_the_test() -> None:
+    photos("data/{s}/{c}/{i}.png", s=("train", "validate"))
+    assert "test on them with --role test=folder1=validate" in _with().said

@@ -69,7 +69,8 @@ def test_the_output_says_where_each_role_came_from(everything: set[tuple[str, ..
         "2 classes: cat (16), dog (16); from name:1",
         "2 owners: berlin (16), paris (16); from the column 'ward'",
         "16 groups from folder3",
-        f"split from the column 'use': train ({16 - val}), val ({val}), test (16); the data give 16 for training",
+        f"split from the column 'use': train ({16 - val}), val ({val}), test (16); "
+        "val is part of the 16 given for training",
     ]
     assert "tables that were not used: data/visits.csv" in said
 
