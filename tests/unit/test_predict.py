@@ -1,6 +1,7 @@
 """`quorate predict`: flags, CSV for spreadsheets, one answer per group, and answers that are printed as they come."""
 
 import csv
+import gc
 import io
 import json
 import tracemalloc
@@ -355,7 +356,10 @@ def test_a_mistake_names_its_cause_and_prints_no_answer(predict, words, cause):
 
 
 class Watching(io.RawIOBase):
-    """An output that keeps nothing but the traced memory at each tenth write."""
+    """An output that keeps nothing but the traced memory at every 250th write.
+
+    It collects the garbage first: `json.dumps` leaves cycles, and Python keeps freed objects for reuse until then.
+    """
 
     def __init__(self):
         self.writes, self.memory = 0, np.zeros(1000, np.int64)
@@ -364,7 +368,9 @@ class Watching(io.RawIOBase):
         return True
 
     def write(self, data):
-        self.memory[self.writes // 10] = tracemalloc.get_traced_memory()[0]
+        if self.writes % 250 == 249:
+            gc.collect()
+            self.memory[self.writes // 250] = tracemalloc.get_traced_memory()[0]
         self.writes += 1
         return len(data)
 
@@ -390,4 +396,4 @@ def test_memory_does_not_grow_with_the_number_of_images(run, form, tmp_path, mon
 
     highest(tmp_path / "0")
     (_, few), (writes, many) = highest(*(tmp_path / str(i) for i in range(10))), highest(tmp_path)
-    assert writes >= 3000 and many - few < 40 * 2500  # bytes for each further image; its path alone takes 300
+    assert writes >= 3000 and many - few < 20 * 2500  # bytes for each further image; its path alone takes 300
