@@ -82,7 +82,10 @@ class ChosenFields:
         joins = self._files.joined.joins
         while table := table_of(name, joins):
             join = joins[table]
-            yield table, join.model_dump(exclude_defaults=True) | ({"key": _short(join.key)} if join.key else {})
+            yield (
+                table,
+                join.model_dump(mode="json", exclude_defaults=True) | ({"key": _short(join.key)} if join.key else {}),
+            )
             name = join.matches or ""
 
     def _chosen(self, role: str, text: str) -> Chosen:

@@ -20,9 +20,10 @@ from quorate.orchestrator.discovery.search import readings_of
 from quorate.orchestrator.discovery.tables import tables_among
 from quorate.orchestrator.discovery.trial import Trial, try_reading
 from quorate.orchestrator.discovery.twins import signature
-from quorate.orchestrator.formatting import listed
+from quorate.orchestrator.formatting import counted, listed
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.workers.data._opened_once import remembering_files
+from quorate.workers.data.images import Images
 from quorate.workers.data.path_patterns import literal
 
 WINDOWS = "cp1252"
@@ -56,7 +57,8 @@ def decide(source: Path, choices: Choices, cache: Path, *, is_site: bool = False
         except DataError as e:
             if "`encoding: cp1252`" in e.hint and not choices.encoding:
                 return _in_old_encoding(e, source, choices, cache, is_site=is_site)
-            e.hint = with_options(e.hint)
+            for error in (e, *e.others):
+                error.hint = with_options(error.hint)
             raise
         except ConfigError as e:
             e.hint = with_options(e.hint)
@@ -86,8 +88,10 @@ def _decided(files: Files, cache: Path, *, is_site: bool, may_exclude: bool = Tr
     answers = [answer for doubt in curable for answer in _cures(doubt, decision)]
     if answers and answers[0][0].exclude and may_exclude and _largest_has_all(decision):
         fewer = Files(files.source, answers[0][0].added_to(files.choices))
+        sizes = Counter(decision.trial.images.clients or decision.trial.images.domains)
+        counts = listed([f"{name} has {counted(size, 'image')}" for name, size in sizes.most_common()])
         decision = _decided(fewer, cache, is_site=is_site, may_exclude=False)
-        return _with_note(decision, f"{answers[0][1]} is read, because {curable[0].text}")
+        return _with_note(decision, f"{answers[0][1]} is read, because {curable[0].text}; {counts}")
     if doubts:
         answers += [(insisting(decision.trial.reading), "the same reading, in spite of this")]
         distinct = {str(option): (option, gives) for option, gives in answers}
@@ -103,6 +107,14 @@ def _strays(decision: Decision) -> list[Doubt]:
     return [doubt for doubt in doubts if doubt.role == "owners" and doubt.kind in ("copies", "stray")]
 
 
+def _owners_by_size(images: Images) -> list[str]:
+    """The owners, first that with the most different files. An oversampled copy comes after its original."""
+    owners = images.clients or images.domains
+    sizes = Counter(owners)
+    different = Counter(owner for owner, _ in set(zip(owners, map(signature, images.paths), strict=True)))
+    return sorted(sizes, key=lambda owner: (-different[owner], sizes[owner]))
+
+
 def _largest_has_all(decision: Decision) -> bool:
     """Whether the other owners add next to nothing to the files of the largest, so that nobody need be asked.
 
@@ -110,7 +122,7 @@ def _largest_has_all(decision: Decision) -> bool:
     """
     images = decision.trial.images
     owners = images.clients or images.domains
-    ((largest, _),) = Counter(owners).most_common(1)
+    largest = _owners_by_size(images)[0]
     labels = images.labels.tolist() if decision.files.choices.names_classes else [0] * len(images)
     files = list(zip(map(signature, images.paths), labels, strict=True))
     kept = {file for file, owner in zip(files, owners, strict=True) if owner == largest}
@@ -146,9 +158,9 @@ def _cures(doubt: Doubt, decision: Decision) -> Iterator[Answer]:
     if doubt.renames:
         yield Option(classes=doubt.renames), "one class"
     elif doubt.role == "owners" and doubt.kind in ("copies", "stray") and trial.reading.name == "folder":
-        (largest, _), *others = Counter(trial.images.clients or trial.images.domains).most_common()
+        largest, *others = _owners_by_size(trial.images)
         yield (
-            Option(exclude=tuple(_highest_folder(name, decision.files.tree.images) for name, _ in others)),
+            Option(exclude=tuple(_highest_folder(name, decision.files.tree.images) for name in others)),
             f"only {largest}" + " of these" * bool(len(trial.reading.dropped) > STRAY * len(trial.images)),
         )
     elif doubt.role == "owners":

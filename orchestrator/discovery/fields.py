@@ -96,6 +96,7 @@ class PathFields:
 
     def __init__(self, paths: Sequence[str]) -> None:
         self.values = PathValues(paths)
+        self._lengths: dict[int, Counter[int]] = {}
 
     @cached_property
     def depths(self) -> list[int]:
@@ -151,9 +152,12 @@ class PathFields:
     def _have_parts(self, level: int, span: Span) -> bool:
         """Whether many names have these parts. Counting from the end is only of use if their lengths differ."""
         needed = max(2 if level else 1, *map(abs, span))
-        counts = [len(places) for name, places in self.values.parts(level).items() if name]
-        is_needless = len(set(counts)) == 1 and not level and span.last < 0 and span != WHOLE_NAME
-        return not is_needless and (3 if level else 2) * sum(count >= needed for count in counts) > len(counts)
+        if level not in self._lengths:
+            self._lengths[level] = Counter(len(places) for name, places in self.values.parts(level).items() if name)
+        lengths = self._lengths[level]
+        is_needless = len(lengths) == 1 and not level and span.last < 0 and span != WHOLE_NAME
+        having = sum(count for length, count in lengths.items() if length >= needed)
+        return not is_needless and (3 if level else 2) * having > lengths.total()
 
     def _field(self, place: Place) -> PathField:
         return PathField(str(place), self.values.at(place), str(place), place.level, place.span)

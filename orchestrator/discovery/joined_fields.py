@@ -21,6 +21,7 @@ from quorate.workers.data.joined_tables import Join, key_of
 from quorate.workers.data.layouts import matching_files
 from quorate.workers.data.part_names import part_named, parts_of, parts_within
 from quorate.workers.data.path_fields import PathValues
+from quorate.workers.data.path_patterns import Exclusions
 from quorate.workers.data.table_columns import column_indices, plain
 
 FIRST_TABLES = 6
@@ -45,7 +46,9 @@ class JoinedFields:
         self._index = ImageIndex(tree.root, {path: {} for path in tree.images})
         self.problems: list[DataError] = []
         self._known = list(known)
-        self.joins = {below(field.table, tree.root): field.join for field in known}
+        self._exclusions = Exclusions(choices.exclude)
+        joins = {below(field.table, tree.root): field.join for field in known}
+        self.joins = {table: self._without_excluded(table, join) for table, join in joins.items()}
         self.values = FieldValues(self._index, self.joins)
 
     def fields(self, files: Sequence[Path]) -> list[ColumnField]:
@@ -69,8 +72,16 @@ class JoinedFields:
             joins = filter(None, map(self._join_of, islice(files, FIRST_TABLES)))
             if not (join := min(joins, key=lambda own: own.header, default=None)):  # one list may begin with a remark
                 raise DataError(f"{pattern} names none of the images", hint=f"one of them is {self._tree.images[0]}")
-            self.joins[pattern] = join
+            self.joins[pattern] = self._without_excluded(pattern, join)
         return [self._field(pattern, ""), *self._columns(pattern)]
+
+    def _without_excluded(self, pattern: str, join: Join) -> Join:
+        """The join without the tables that are excluded. If all are, the user has named them on purpose."""
+        if not self._tree.excluded:
+            return join
+        paths = [below(file, self._tree.root) for file in join.files(self._tree.root, pattern)]
+        skipped = tuple(filter(self._exclusions.covers, paths))
+        return join if len(skipped) == len(paths) else join.model_copy(update={"skip_tables": skipped})
 
     def _join_of(self, file: Path) -> Join | None:
         if (table := below(file, self._tree.root)) in self.joins:

@@ -159,8 +159,10 @@ def unused_tables(files: Files, data: Data) -> list[str]:
     used = set(table_files(params["file"], params.get("skip_tables", ()))) if data.name == "csv" else set()
     root = params.get("root") or next(iter(used), tree.root / "table").parent
     patterns = [rule["table"] for rule in params.get("groups", ()) if isinstance(rule, dict) and "table" in rule]
-    for pattern in filter(None, (*patterns, *params.get("tables", ()), params.get("split_lists"))):
+    for pattern in filter(None, (*patterns, params.get("split_lists"))):
         used |= set(matching_files(root / pattern, reads_json=True))
+    for pattern, join in params.get("tables", {}).items():
+        used |= set(Join.model_validate(join).files(root, pattern))
     alike: dict[str, list[str]] = {}
     for name in sorted(set(map(_short, found)) - set(map(_short, used))):
         alike.setdefault(shape(name), []).append(name)

@@ -3,7 +3,7 @@
 import os
 import re
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
@@ -68,9 +68,9 @@ def _matches(sheet: Sheet, fields: Fields, index: ImageIndex) -> Iterator[tuple[
 
     Of several images, that one counts whose folders are named like the table, lie beside it, or have most of its rows.
     """
-    candidates = [index.named(cell) if cell else [] for cell in sheet.values(sheet.path)]
-    rows_in = Counter(path.rpartition("/")[0] for found in candidates for path in found)
     table = Path(os.path.relpath(sheet.file, index.root)).as_posix()
+    candidates = list(_candidates(sheet.values(sheet.path), f"{dirname(table)}/", index))
+    rows_in = Counter(path.rpartition("/")[0] for found in candidates for path in found)
 
     @cache
     def fit(folder: str) -> tuple[int, bool, int]:
@@ -81,6 +81,16 @@ def _matches(sheet: Sheet, fields: Fields, index: ImageIndex) -> Iterator[tuple[
     for found in candidates:
         path, *others = sorted(found, key=lambda own: fit(dirname(own)), reverse=True) if found[1:] else found or [""]
         yield path, not others, next((other for other in others if fit(dirname(other)) == fit(dirname(path))), "")
+
+
+def _candidates(cells: Sequence[str], folder: str, index: ImageIndex) -> Iterator[list[str]]:
+    """The images that each cell may mean. A copy in the table's own folder counts beside its original."""
+    has_images = any(path.startswith(folder) for path in index.images)
+    for cell in cells:
+        found = index.named(cell) if cell else []
+        if has_images and len(found) == 1 and not found[0].startswith(folder):
+            found = found + [path for path in index.with_copies(cell, {}) if path.startswith(folder)]
+        yield found
 
 
 def parts_in(path: str) -> set[Part]:

@@ -86,6 +86,13 @@ def test_the_advice_takes_persons_rather_than_their_videos_and_gives_up_a_split_
     )
 
 
+def test_the_advice_takes_an_id_rather_than_an_age_and_names_finer_groups() -> None:
+    rows = [f"{path.name},{g // 5},x{g // 3},v{g}" for path, g in _scenes("{c}/{h}.png", 60).items()]
+    table("data/about.csv", "file,age,animal_id,pose_id", *rows)
+    said = " ".join(found("data", "--role", "class=folder1", "--role", "group=").said.split())
+    assert re.search(r"group=animal_id keeps .* in 20 groups; so does the field pose_id, in 60 groups", said)
+
+
 def test_the_advice_says_that_it_would_replace_the_present_groups() -> None:
     for path, g in _scenes("{c}/{g}_{i}.png", 48).items():
         path.rename(path.with_name(f"{path.stem}_{(g + 7 * int(path.stem[-1])) % 24}.png"))

@@ -18,6 +18,8 @@ from quorate.workers.data.path_patterns import Fields
 _UPLOAD_PREFIX = re.compile(r"[0-9a-f]{8}-")
 """What Label Studio puts before the name of an uploaded file."""
 
+_SEPARATOR = re.compile(r"[/\\]|\?d=")
+
 _UNSAFE = re.compile(r'[%#:*?"<>|]')
 """Characters that Windows and some download services replace with an underscore."""
 
@@ -76,14 +78,21 @@ class ImageIndex:
         return found[0] if len(found) == 1 else text if found else f"{text} in {' and '.join(folders)}"
 
     def candidates(self, text: str, known: Fields) -> list[str]:
-        """The images that fit a text best. known: fields that an image must not contradict."""
+        """The images that fit a text best. known: fields that an image must not contradict.
+
+        Some downloads hold each folder twice, so a bare name means the first of two identical files.
+        """
+        found = self.with_copies(text, known)
+        is_twice = len(found) == 2 and not _SEPARATOR.search(text) and self._are_same(*found)
+        return found[:1] if is_twice else found
+
+    def with_copies(self, text: str, known: Fields) -> list[str]:
+        """The candidates, with both of two identical files."""
         if text in self.images and _agree(self.images[text], known):
             return [text]
-        *folders, name = re.split(r"[/\\]|\?d=", text)
+        *folders, name = _SEPARATOR.split(text)
         named = next((self._by_key[key] for key in _spellings(name) if key in self._by_key), [])
-        found = [path for path in named if _agree(self.images[path], known)]
-        if not folders and len(found) == 2 and self._are_same(*found):  # some downloads hold each folder twice
-            return found[:1]
+        found = [path for path in named if _agree(self.images[path], known)] if known else list(named)
         if not (folders and found):
             return found
         if len(found) == 1 and found[0].split("/")[-2:-1] == folders[-1:]:

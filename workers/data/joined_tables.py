@@ -5,7 +5,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Annotated, Literal, NamedTuple, Self
 
-from pydantic import AfterValidator, BeforeValidator, model_validator
+from pydantic import AfterValidator, BeforeValidator, Field, model_validator
 
 from quorate.infra.formats.tables import ALL_SEPARATORS, SEPARATORS, open_table
 from quorate.infra.formats.text_encoding import text_encoding
@@ -26,6 +26,7 @@ class Join(Frozen):
     """key: the columns that say what a row is about. rows_from: instead, the rows are numbered from 0 or 1.
 
     matches: the field that has these keys or numbers; None if the last key names an image, and others its folders.
+    skip_tables: the paths from the root of files that the pattern matches, but that are not read.
     """
 
     key: Annotated[tuple[str, ...], BeforeValidator(as_tuple)] = ()
@@ -33,6 +34,7 @@ class Join(Frozen):
     matches: str | None = None
     header: bool = True
     encoding: Annotated[str, AfterValidator(text_encoding)] | None = None
+    skip_tables: tuple[str, ...] = Field(default=(), exclude_if=lambda names: not names)
 
     @model_validator(mode="after")
     def _check_key(self) -> Self:
@@ -41,6 +43,14 @@ class Join(Frozen):
         if not (self.matches or self.key):
             raise ValueError("`matches` must name the field that has these numbers")
         return self
+
+    def files(self, root: Path, pattern: str) -> dict[Path, Fields]:
+        """The tables that are read. Raises DataError."""
+        skipped = {root / path for path in self.skip_tables}
+        found = matching_files(root / pattern, reads_json=True)
+        if found.keys() <= skipped:
+            raise DataError(f"skip_tables leaves no table of {pattern}")
+        return {file: fields for file, fields in found.items() if file not in skipped}
 
     def __str__(self) -> str:
         key = " with ".join(self.key) or f"the row's number from {self.rows_from}"
@@ -91,7 +101,7 @@ class JoinedTable:
         for path, value in zip(index.images, values, strict=False):
             self._images_by_key[key_of(value)].append(path)
         self._rows = defaultdict[str, list[Row]](list)
-        for file, fields in matching_files(index.root / pattern, reads_json=True).items():
+        for file, fields in join.files(index.root, pattern).items():
             self._add(file, fields)
         if not join.matches:
             self._rows.update({path: _closest(rows, path) for path, rows in self._rows.items() if len(rows) > 1})
