@@ -7,9 +7,10 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
-from quorate.orchestrator.discovery.fields import UNIQUE
+from quorate.orchestrator.discovery.fields import UNIQUE, below
 from quorate.orchestrator.discovery.levels import VERSIONS
-from quorate.orchestrator.discovery.side_tables import joined_columns, sample
+from quorate.orchestrator.discovery.options import Option
+from quorate.orchestrator.discovery.side_tables import joined_columns, lists_other_files, sample
 from quorate.workers.data._group_rules import NamePattern, TableRule, joined
 from quorate.workers.data.images import Images
 from quorate.workers.data.name_words import stem, words
@@ -49,6 +50,21 @@ def named_rules(images: Images, root: Path, tables: Sequence[Path] = (), encodin
             groups = wider
             rules.append(rule.model_dump(mode="json", exclude_none=True) if isinstance(rule, TableRule) else rule)
     return rules
+
+
+def preselected_rules(
+    images: Images, root: Path, tables: Sequence[Path], encoding: str | None
+) -> tuple[list[object], list[str]]:
+    """As `named_rules`, without the tables of other images, and with a warning for each of these."""
+    rules = named_rules(images, root, tables, encoding)
+    for rule in (TableRule.model_validate(own) for own in rules if isinstance(own, dict)):
+        if lists_other_files(rule, root, images.paths):
+            others = [file for file in tables if below(file, root) != rule.table]
+            rules, warnings = preselected_rules(images, root, others, encoding)
+            option = Option(roles={"group": (f"{rule.table}:{rule.column}",)})
+            cure = f"if these images are versions of them, add {option}"
+            return rules, [f"warning: {rule.table} has groups for other files with the same names; {cure}", *warnings]
+    return rules, []
 
 
 def _in_names(paths: Sequence[str]) -> Iterator[tuple[str, Sequence[str]]]:

@@ -28,6 +28,18 @@ def without_roles(pattern: str, roles: Collection[str]) -> str:
     return re.sub(r"(?<![^/])\0+(?![^/])", "*", pattern).replace("\0", "")
 
 
+def field_in(layout: str, role: str) -> str:
+    """The field that has a role in a layout, as `--role` calls it; empty if it cannot."""
+    names = re.sub(r"(^|/)\{\w+\}$", r"\g<0>/", layout).split("/")
+    place = next(i for i, name in enumerate(names) if f"{{{role}" in name)
+    level = place + 1 - len(names) if "**" in names[:place] else place + 1
+    field = "name" if place == len(names) - 1 else f"folder{level}"
+    if span := re.search(rf"\{{{role}(:[^}}]*)\}}", names[place]):
+        return field + span[1]
+    is_whole = names[place] == f"{{{role}}}" and not (role == "class" and "{subclass" in layout)
+    return field if is_whole else ""
+
+
 def commonest_layout(root: Path, paths: Sequence[str]) -> str:
     """The layout of the paths with the commonest depth. Its only role is the split, if folders give one."""
     if not paths:

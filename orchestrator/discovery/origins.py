@@ -1,13 +1,13 @@
 """Says where the classes, owners, groups and the split of labelled images came from, and what was not used."""
 
 import os
-import re
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Any
 
 from quorate.orchestrator.discovery.files import Files
+from quorate.orchestrator.discovery.layout_roles import field_in
 from quorate.orchestrator.discovery.sheets import shape
 from quorate.orchestrator.discovery.split_lists import unused_lists
 from quorate.orchestrator.discovery.tables import TABLE_NAME, without_side_files
@@ -115,7 +115,8 @@ class Origins:
         if name := next((name for role, name in self._columns.items() if role in columns), None):
             return f"the column {name!r}"
         if f"{{{field}" in self._layout:
-            return f"the layout {self._layout}" if " and " in self._layout else _field_in(self._layout, field)
+            name = "" if " and " in self._layout else field_in(self._layout, field)
+            return name or f"the layout {self._layout}"
         if f"{{{field}}}" in str(self._params.get("file")):
             return "the names of the tables"
         return "the paths" if self._data.name in ("csv", "folder") else f"the data set {self._data.name}"
@@ -171,18 +172,6 @@ def unused_tables(files: Files, data: Data) -> list[str]:
     ]
     lines = [f"tables that were not used: {listed(names, MOST_OWNERS)}"] if names else []
     return lines + unused_lists(tree, used)
-
-
-def _field_in(layout: str, role: str) -> str:
-    """The field that has a role in a layout, as `--role` calls it if it can."""
-    names = re.sub(r"(^|/)\{\w+\}$", r"\g<0>/", layout).split("/")
-    place = next(i for i, name in enumerate(names) if f"{{{role}" in name)
-    level = place + 1 - len(names) if "**" in names[:place] else place + 1
-    field = "name" if place == len(names) - 1 else f"folder{level}"
-    if span := re.search(rf"\{{{role}(:[^}}]*)\}}", names[place]):
-        return field + span[1]
-    is_whole = names[place] == f"{{{role}}}" and not (role == "class" and "{subclass" in layout)
-    return field if is_whole else f"the layout {layout}"
 
 
 def _rule_text(rule: Rule) -> str:

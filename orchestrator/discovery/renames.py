@@ -24,7 +24,9 @@ def with_patterns_applied(reading: Reading, renames: Mapping[str, str], classes:
     patterns = reading.rename_patterns
     if starred := next((old for old, new in patterns.items() if "*" in new), None):
         raise ConfigError(f"the new name for {starred!r} has a star", hint="write one name for all that fit")
-    found = {old: new for old in sorted(classes) if (new := _new_name(old, patterns, renames.values())) != old}
+    exact = [new for old, new in renames.items() if old not in patterns]
+    free = sorted(name for name in classes if name not in exact)
+    found = {old: new for old in free if (new := _new_name(old, patterns, renames.values())) != old}
     notes = [f"renamed to {new}: {listed([old for old in found if found[old] == new])}" for new in set(found.values())]
     unused = (old for old in patterns if not any(fits_pattern(name, old) for name in classes))
     notes += [f"warning: no class fits the pattern {old!r}" for old in unused]

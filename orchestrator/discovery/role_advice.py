@@ -1,5 +1,6 @@
 """Names fields that may deserve a role which the reading has not given them. It only advises."""
 
+import re
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
@@ -30,6 +31,8 @@ from quorate.workers.data.table_columns import is_group_name
 
 FEWEST_NAMES = 40
 """Fewer names that repeat are probably views or positions, such as `left`."""
+
+LIKE_TEST = re.compile(r"(validat(e|ing)|evaluat(e|ing)|h[eo]ld[ _-]?out|unseen)(?![a-z])", re.IGNORECASE)
 
 MANY = 0.2
 """A table that names this share of the number of images may be the real data, beside copies and crops."""
@@ -165,9 +168,8 @@ def _unused_split(decision: Decision) -> Iterator[str]:
 
 
 def _maybe_for_testing(field: Field) -> list[str]:
-    """The folders with `test` in their names, or the only one beside `train`."""
-    others = [value for value in field.counts if part_named(value) != "train"]
-    return others if len(others) == 1 else [value for value in others if parts_within(value) == {"test"}]
+    """The folders with `test` in their names, or with a word that may mean the same."""
+    return [value for value in field.counts if parts_within(value) == {"test"} or LIKE_TEST.match(value)]
 
 
 def _test_table(split: Field, decision: Decision) -> dict[str, int]:

@@ -5,7 +5,7 @@ fields go into the parameter `roles`.
 """
 
 from collections import Counter
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -17,9 +17,10 @@ from quorate.orchestrator.discovery.files import Files
 from quorate.orchestrator.discovery.folders import SMALL_SHARE, is_unlabelled_test, reading_of
 from quorate.orchestrator.discovery.layout_roles import (
     ANY_DEPTH,
+    FEWEST_IMAGES,
     commonest_layout,
+    field_in,
     group_pattern,
-    lost_classes,
     widened,
     with_all_classes,
     without_roles,
@@ -80,19 +81,23 @@ class Roles:
         cleared = self._not_in_paths | set(self._taken(layout))
         preselected = [without_roles(text, cleared) for text in layout]
         tree, layout = self._files.tree, self._layout(preselected, cleared)
-        reading = reading_of(tree, layout).changed({}, *_lost_roles(preselected, layout))
+        reading = reading_of(tree, layout).changed({}, *_changes(preselected, layout))
         if classes := self._chosen.values("class"):
-            read = match_layout(tree, layout)
             labels = {path: name for path, name in zip(tree.images, classes, strict=True) if name}
-            if len({read[path].get("owner") for path in labels if path in read}) < 2 and not self._files.choices.layout:
-                reading = reading.changed({"layout": [without_roles(text, ["owner"]) for text in layout]})
-            counts = Counter(name for path, name in labels.items() if path in read)
-            reading = replace(reading, classes=counts, dropped=[path for path in reading.dropped if path in labels])
-            lost = lost_classes(counts, Counter(labels[path] for path in reading.dropped))
-            if lost and not self._files.choices.layout:
-                cure = f"if these are classes too, add {Option(layout=(ANY_DEPTH,))}"
-                reading = reading.changed({}, f"warning: no image is read for {listed(lost)} ({cure})")
+            reading = self._with_classes(reading, layout, labels)
         return self._with_other_fields(self._within_table(reading, family) if family else reading, family)
+
+    def _with_classes(self, reading: Reading, layout: Sequence[str], labels: Mapping[str, str]) -> Reading:
+        """A reading of folders with the chosen class of each path, and with a warning if it misses whole classes."""
+        read = match_layout(self._files.tree, layout)
+        counts = Counter(name for path, name in labels.items() if path in read)
+        reading = replace(reading, classes=counts, dropped=[path for path in reading.dropped if path in labels])
+        if self._files.choices.layout:
+            return reading
+        if len({read[path].get("owner") for path in labels if path in read}) < 2:
+            layout = [without_roles(text, ["owner"]) for text in layout]
+        unread = Counter(labels[path] for path in reading.dropped if labels[path] not in counts)
+        return reading.changed({"layout": layout}, *_lost_classes(unread, layout[0]))
 
     def _left_to(self, family: Family) -> list[str]:
         """The preselected roles of some tables that the user has not given to other fields, apart from the class."""
@@ -222,7 +227,21 @@ class Roles:
         return group_pattern(fields, depths)
 
 
-def _lost_roles(before: Sequence[str], after: Sequence[str]) -> Iterator[str]:
+def _lost_classes(unread: Counter[str], layout: str) -> Iterator[str]:
+    """A warning with the options that read all images, and that keep the owners of the layout."""
+    if lost := sorted(name for name, count in unread.items() if count >= FEWEST_IMAGES):
+        owners = field_in(layout, "owner") if "{owner" in layout else ""
+        option = Option(layout=(ANY_DEPTH,), roles={"owner": (owners,)} if owners else {})
+        dropped = [role for role in ("group", "split") if f"{{{role}" in layout]
+        cost = f", and name the {' and the '.join(dropped)} with --role" if dropped else ""
+        yield f"warning: no image is read for {listed(lost)} (if these are classes too, add {option}{cost})"
+
+
+def _changes(before: Sequence[str], after: Sequence[str]) -> Iterator[str]:
+    """Warnings on what a layout has gained and lost, so that it finds the chosen classes."""
+    if added := [text for text in after[1:] if text not in before]:
+        cure = "if these are illustrations or masks, leave them out with --exclude"
+        yield f"warning: the images {listed(added)} lie at another depth, but are read too ({cure})"
     for role in ("owner", "group"):
         if f"{{{role}" in before[0] and f"{{{role}" not in after[0]:
             cure = f"to keep them, add --role {role}=FIELD"

@@ -8,9 +8,11 @@ from pathlib import Path
 
 from quorate.infra.formats.tables import open_table
 from quorate.orchestrator.discovery.sheets import Sheet
+from quorate.orchestrator.discovery.twins import are_same
 from quorate.schemas.errors import DataError
 from quorate.workers.data._group_rules import RowIndex, TableRule, cell_of, stem, words
 from quorate.workers.data.table_columns import is_group_name, plain
+from quorate.workers.data.table_paths import TablePaths
 
 SAMPLE = 300
 """Names with which a table is tried."""
@@ -37,6 +39,20 @@ def joined_columns(
         cells = sheet.values(column)
         keys = [cell_of(own, cells) for own in rows]
         yield rule, keys if only_named else [found and cells[own[0]] for found, own in zip(keys, rows, strict=True)]
+
+
+def lists_other_files(rule: TableRule, root: Path, paths: Sequence[Path]) -> bool:
+    """Whether the rows that a rule joins to these images are the paths of other files, which only have their names."""
+    sheet = _sheet(root / rule.table, rule.encoding)
+    if sheet is None or len(rule.image) > 1:
+        return False
+    cells, files = sheet.values(sheet.index_of(rule.image[0])), TablePaths(sheet.file.parent)
+    index, some = RowIndex(cells), paths[:: len(paths) // SAMPLE + 1]
+    named = {
+        path: [files.find(cells[row]) for row in index.rows(path.as_posix())[:SAMPLE] if cells[row]] for path in some
+    }
+    named = {path: own for path, own in named.items() if any(map(os.path.isfile, own))}
+    return bool(named) and not any(are_same(path, file) for path, own in named.items() for file in own)
 
 
 def _sheet(file: Path, encoding: str | None) -> Sheet | None:

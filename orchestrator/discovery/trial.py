@@ -7,7 +7,7 @@ from pathlib import Path
 import numpy as np
 
 from quorate.orchestrator.discovery.doubts import Doubt, doubts_of, dropped
-from quorate.orchestrator.discovery.groups import named_rules
+from quorate.orchestrator.discovery.groups import preselected_rules
 from quorate.orchestrator.discovery.reading import Choices, Reading
 from quorate.orchestrator.discovery.renames import with_patterns_applied
 from quorate.schemas.base import Choice
@@ -83,7 +83,9 @@ def read_with_groups(reading: Reading, choices: Choices, cache: Path) -> tuple[R
         return reading, data, images
     own = list(matching_files(reading.params["file"])) if reading.name == "csv" else []
     root = reading.params.get("root") or own[0].parent
-    if rules := named_rules(images, root, [file for file in reading.tables if file not in own], choices.encoding):
+    rules, warnings = preselected_rules(images, root, [f for f in reading.tables if f not in own], choices.encoding)
+    reading = reading.changed({}, *warnings)
+    if rules:
         reading = reading.changed({"groups": rules})
         data, images = read(reading, cache)
     return reading, data, images

@@ -288,3 +288,29 @@ def test_a_chosen_class_outside_the_split_is_named() -> None:
 def test_the_only_folder_beside_train_is_offered_as_the_test() -> None:
     photos("data/{s}/{c}/{i}.png", s=("train", "validate"))
     assert "test on them with --role test=folder1=validate" in _with().said
+
+
+def test_folders_that_are_added_for_a_chosen_class_are_warned_of() -> None:
+    photos("data/kind{c}/images/{i}.png", c="abcdefghijklmnopqrstuvwxyz", i=range(6))
+    photos("data/docs/v1/img/{i}.png")
+    assert "warning: the images docs/v1/img/* lie at another depth" in _with("--role class=folder1").said
+    assert "docs" not in _counts(_with("--role class=folder1 --exclude docs"))
+
+
+def test_a_rare_class_that_is_not_read_is_warned_of_and_the_cure_keeps_the_owners() -> None:
+    photos("data/{o}/{s}/{c}/{i}.png", i=range(20))
+    photos("data/berlin/bird/{i}.png")
+    said = _with("--role class=folder-1").said
+    (cure,) = re.findall(r"no image is read for bird .* add (.*), and name the split with --role", said)
+    result = _with(f"--role class=folder-1 {cure}")
+    assert _counts(result)["bird"] == 5 and set(result.owners.clients) == {"berlin", "paris"}
+
+
+def test_no_test_is_advised_on_a_further_folder_for_training() -> None:
+    photos("data/{s}/{c}/{i}.png", s=["train", "train_aug"], i=range(20))
+    assert "--role test=" not in _with("--role class=folder2").said
+
+
+def test_an_exact_name_is_an_exception_from_a_pattern() -> None:
+    photos("data/{c}_tumor/{i}.png", c=["no", "glioma", "pituitary"], i=range(20))
+    assert _counts(_with("--rename no_tumor=no_tumor --rename *_tumor=tumor")) == {"no_tumor": 20, "tumor": 40}

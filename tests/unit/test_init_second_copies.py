@@ -81,3 +81,17 @@ def test_a_table_about_hardly_any_image_is_named_but_not_listed(rows, is_listed)
     table("data/notes.csv", "file,light", "{c}{i}.png,{c}light", i=range(rows))
     said = found("data").said
     assert "not used: data/notes.csv" in said and ("\n  in notes.csv" in said) == is_listed
+
+
+@pytest.mark.parametrize("are_copies", [True, False])
+def test_a_table_with_the_paths_of_other_pictures_gives_no_groups(are_copies):
+    photos("january/{c}/{i}.png", i=range(30))
+    if are_copies:
+        shutil.copytree("january", "data")
+    else:
+        photos("data/{c}/{i}.png", i=range(30))
+    table("visits.csv", "path,patient", *(f"january/{{c}}/{i}.png,{{c}}{i // 3}" for i in range(30)))
+    result = found("data")
+    assert len(set(result.images.groups)) == 20 * are_copies
+    assert ("add --role group=../visits.csv:patient" in result.said) != are_copies
+    assert len(set(found("data", "--role", "group=../visits.csv:patient").images.groups)) == 20
