@@ -104,6 +104,7 @@ class Evaluation(Frozen):
     mistakes: tuple[Mistake, ...] = Field(description="all of them, the surest first")
     unreadable: tuple[str, ...] = Field(description="why files were left out, a line for each")
     notes: tuple[str, ...] = Field(description="on the model, and on how the images were read")
+    options_of_run: str = Field(default="", description="the options for reading that were taken over from the run")
     other: "Evaluation | None" = Field(default=None, description="a second model on the same images")
     gain: Gain | None = Field(default=None, description="over the second model, on all images")
     unseen_gain: Gain | None = Field(default=None, description="the same on the images that neither model has seen")

@@ -210,7 +210,9 @@ def _of_one_class(source: Path, choices: Choices, known: Sequence[str]) -> Label
         return None
     files = Files(source, choices)
     folders = {path: (source.name, *path.split("/")[:-1]) for path in sorted(files.tree.images)}
-    folders = {path: tuple(choices.classes.get(name, name) for name in names) for path, names in folders.items()}
+    old_names = model_names((name for names in folders.values() for name in names), list(choices.classes))
+    renames = {name: choices.classes[old] for name, old in old_names.items()}
+    folders = {path: tuple(renames.get(name, name) for name in names) for path, names in folders.items()}
     classes = model_names((name for names in folders.values() for name in names), known)
     listed, unlabelled = list[ListedImage](), list[str]()
     for path, names in folders.items():

@@ -98,7 +98,8 @@ def check_truth(decision: Decision, cache: Path, known: Sequence[str]) -> Iterat
             raise DataError(message, hint=f"{hint} or, if you have checked these answers, take them: {own[0]}")
         if any(map(table.is_called_true, columns)) and not table.is_called_true(table.target):
             raise Question(f"{file}: which column has the true labels?", [own, *rivals])
-        for option, _ in rivals:
+        coded = (_answer(table, i) for i in _coded_truths(table) if i not in columns)
+        for option, _ in (*rivals, *coded):
             yield f"warning: another column gives some images other classes; if it has the true ones, add {option}"
     for option, difference in _contradicting(decision, cache):
         other = option.table or "the folders"
@@ -124,6 +125,15 @@ def _rivals(table: ReadTable, target: int, classes: Sequence[str]) -> Iterator[i
         has_classes = 2 * sum(not shared.isdisjoint(cell) for cell in filled) > len(filled)
         differs = any(cell and cell != label for cell, label in zip(cells, labels, strict=True))
         if (has_classes and differs) or (table.has_answers(target) and is_named):
+            yield column
+
+
+def _coded_truths(table: ReadTable) -> Iterator[int]:
+    """The unused columns that are called true, and divide the images into as many classes in another way."""
+    for column in filter(table.is_called_true, range(len(table.sheet.header))):
+        pairs = {pair for pair in zip(table.sheet.values(column), table.cells, strict=True) if all(pair)}
+        codes, labels = {code for code, _ in pairs}, {label for _, label in pairs}
+        if len(codes) == len(labels) < len(pairs) and column not in table.roles.places.values():
             yield column
 
 

@@ -86,15 +86,20 @@ def earlier_run(experiment: Experiment) -> EarlierRun | None:
 
 
 def split_of(adapter: Adapter, file: Path) -> SplitRecord | None:
-    """The record in the folder of the adapter's run. An export has none, but that folder may still be here."""
+    """The record in the folder of the adapter's run."""
+    return run_folder.read_split(folder) if (folder := folder_of(adapter, file)) else None
+
+
+def folder_of(adapter: Adapter, file: Path) -> Path | None:
+    """The folder of the adapter's run. An export lies elsewhere, but that folder may still be here."""
     if (file.parent / run_folder.REPORT).is_file() or snapshots.split_version(file.parent.name)[1] is not None:
-        return run_folder.read_split(file.parent)
+        return file.parent
     folder, steps = run_folder.FOLDER / adapter.facts.run, adapter.facts.adaptations
     sha256 = steps[0].file_sha256 if steps else adapter.facts.sha256
     for name in (run_folder.ADAPTER, run_folder.BEST):
         with suppress(ConfigError):
             if read(folder / name).facts.sha256 == sha256:
-                return run_folder.read_split(folder)
+                return folder
     return None
 
 

@@ -90,6 +90,8 @@ def result(evaluation: Evaluation) -> str:
     right = "gets all labels right" if evaluation.objective == "multi_label" else "is right"
     said = f"Result: {model} {right} on {interval(scores.accuracy, ' %')} of {images}"
     said += ", but it has learned from these or their groups." if _is_all_seen(evaluation) else "."
+    if not (_is_all_seen(evaluation) or (evaluation.seen and evaluation.seen.is_complete)):
+        said += " It may have learned from some of these."
     said += _weakest_class(scores.classes)
     for name, parts in evaluation.by.items():
         said += _weakest_part(name, {value: part.accuracy for value, part in parts.items()})
@@ -106,7 +108,7 @@ def next_step(evaluation: Evaluation, images: str = "IMAGES", model: str | None 
         return ["Next: if these scores are good enough, serve the model.", f"quorate serve {model or 'MODEL'}"]
     if not evaluation.mistakes:
         return ["Next: no image is wrong, so make sure that the labels are not the answers of a model."]
-    review = f"quorate review {images}"
+    review = f"quorate review {images} {evaluation.options_of_run}".rstrip()
     if model is None or evaluation.objective != "single_label":
         return ["Next: check the labels. If they are right, train on these images too, with start_from.", review]
     adapt = f"quorate adapt {model} {images} --to adapted"
@@ -189,7 +191,7 @@ def _means(name: str, parts: Mapping[str, Scores]) -> Table:
 def _caveats(evaluation: Evaluation, subject: str) -> Iterator[str]:
     if lacking := evaluation.lacking:
         names = f"the class {listed(lacking)}" if len(lacking) == 1 else f"the classes {listed(lacking)}"
-        yield f"{subject} lacks {names}. Images with such a label count as wrong."
+        yield f"{subject} lacks {names}. Images with such a label count as wrong; --rename OLD=NEW joins two classes."
     seen = evaluation.seen
     if seen is None:
         yield f"{subject} may have been trained on some of these images: the record of its run is not here."

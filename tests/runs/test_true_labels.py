@@ -172,3 +172,27 @@ def test_owners_ids_and_months_are_never_pooled_and_the_output_ends_with_the_res
     assert "is right on 93.3 %" in ending and "weakest row is '6', with 0.0 %" in ending
     assert printed.splitlines()[-2] == "  quorate review new.csv --column client=ward"
     assert sorted(shlex.split(printed.splitlines()[-1])) == sorted(["quorate", "adapt", *words, "--to", "adapted"])
+
+
+def test_a_true_column_with_codes_is_warned_of_if_it_disagrees(models, images):
+    for wrong in (0, 3):
+        rows = [(path, name, (OTHER[name] if i < wrong else name)[0]) for i, (path, name) in enumerate(images.items())]
+        notes = quorate.evaluate(models[0], write("t.csv", "path,label,truth", rows)).notes
+        assert ("add --column label=truth" in str(notes)) == bool(wrong)
+
+
+def test_no_finding_counts_like_an_empty_cell(models, images):
+    def scored(word):
+        rows = [(path, word if name == "blue" else name) for path, name in images.items()]
+        return quorate.evaluate(models[1], write("t.csv", "path,findings", rows))
+
+    assert scored("No Finding").scores == scored("").scores
+    assert scored("normal|amber").lacking == ("normal",)
+
+
+def test_a_column_with_uncertain_labels_is_not_called_missing(models, images):
+    rows = [
+        (path, int(name == "amber"), int(name == "blue"), i % 3 - 1) for i, (path, name) in enumerate(images.items())
+    ]
+    notes = quorate.evaluate(models[1], write("t.csv", "path,amber,blue,green", rows)).notes
+    assert notes[-1].endswith("not only 0 and 1: green")

@@ -6,13 +6,13 @@ from pathlib import Path
 
 import torch
 
-from quorate.infra import settings
-from quorate.orchestrator.discovery.labelled import Labelled, model_names, read_labelled
+from quorate.orchestrator.discovery.labelled import Labelled, model_names
 from quorate.orchestrator.discovery.reading import Choices
 from quorate.orchestrator.formatting import listed
 from quorate.orchestrator.storage import run_folder
 from quorate.orchestrator.use.adapting.check import checked
 from quorate.orchestrator.use.labelled_features import readable_features
+from quorate.orchestrator.use.labelled_for_model import labelled_for
 from quorate.orchestrator.use.open_model import Opened
 from quorate.orchestrator.use.scoring.seen import record_of
 from quorate.schemas.adaptation import Adaptation
@@ -50,7 +50,7 @@ def adapt(parent: Opened, source: Path, choices: Choices, on_stage: Callable[[st
     if parent.wanted.error_rate is not None:
         raise ConfigError("an adapted model promises no error rate", hint="do not name one")
     known = parent.adapter.facts.classes
-    labelled = read_labelled(source, choices, settings.read().cache, known, "single_label")
+    labelled, _ = labelled_for(parent, source, choices, parent.wanted.site)
     _check_images(labelled, known)
     labelled, features = readable_features(labelled, parent.classifier._image_features)
     classes, y = _classes(labelled, known)

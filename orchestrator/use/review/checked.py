@@ -1,7 +1,7 @@
 """What earlier rounds of a review have left in its table: corrected labels, and the marks of checked images."""
 
 import os
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -91,6 +91,26 @@ def progress_of(labelled: Labelled, table: Path | None) -> Progress:
     elif file == table and "client" not in header and not (labelled.site or labelled.experiment):
         labelled = replace(labelled, images=replace(labelled.images, clients=()))  # guessed from the table's paths
     return Progress(labelled, checked, left_out)
+
+
+def unused_corrections(labelled: Labelled, source: Path) -> Iterator[str]:
+    """A warning for each review, here or beside the source, in which a person has given these images other labels."""
+    folders = {Path.cwd(), source.expanduser().resolve().parent}
+    tables = sorted(page.with_suffix(".csv") for folder in folders for page in folder.glob("*.html"))
+    listing = Path(str(labelled.data.params.get("file", ""))).resolve()
+    for table in (own for own in tables if own.is_file() and own.resolve() != listing and CHECKED in _header(own)):
+        with suppress(DataError):
+            header, rows = read_rows(table, table.parent)
+            given = {file_key(row.path): labels_in(row, labelled) for row in rows if row.cells[header.index(CHECKED)]}
+            pairs = zip(labelled.images.paths, labelled.labels, strict=True)
+            if count := sum(set(given.get(file_key(path), own)) != set(own) for path, own in pairs):
+                cure = f"to use its labels, name it in place of {source}"
+                yield f"warning: the review {os.path.relpath(table)} corrects {count:,} of these images; {cure}"
+
+
+def is_of_review(file: Path) -> bool:
+    """Whether a review has written this table."""
+    return os.path.isfile(file) and bool(_header(file))
 
 
 def _header(file: Path) -> list[str]:

@@ -60,7 +60,8 @@ def check_nothing_lost(labelled: Labelled, table: Path) -> None:
         new = [columns[name][place] if name in columns else "" for _, place in kept]
         is_same = len({*zip(old, new, strict=True)}) == len({*old}) == len({*new}) if name == "group" else old == new
         if not is_same and not (name == "group" and not any(old)):
-            raise ConfigError(f"this review would change the column {name!r} of {table}", hint=_OTHER_NAME)
+            hint = f"add the options that the images were first read with, such as --role, {_OTHER_NAME}"
+            raise ConfigError(f"this review would change the column {name!r} of {table}", hint=hint)
 
 
 def _on_page(table: Path, key: str) -> str:

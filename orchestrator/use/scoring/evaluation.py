@@ -8,11 +8,12 @@ from typing import Any
 
 import numpy as np
 
-from quorate.infra import settings
-from quorate.orchestrator.discovery.labelled import Labelled, model_names, read_labelled
+from quorate.orchestrator.discovery.labelled import Labelled, model_names
 from quorate.orchestrator.discovery.reading import Choices
+from quorate.orchestrator.discovery.true_labels import tables_of
 from quorate.orchestrator.formatting import listed, path_text
 from quorate.orchestrator.reports.html.file import _write
+from quorate.orchestrator.use.labelled_for_model import labelled_for
 from quorate.orchestrator.use.open_model import Opened
 from quorate.orchestrator.use.scoring import intervals
 from quorate.orchestrator.use.scoring.columns import split_by
@@ -43,8 +44,7 @@ def evaluate(
 
     by: columns to split the scores by. site: the site.yaml whose records tell what was trained on.
     """
-    facts = models[0].adapter.facts
-    labelled = read_labelled(source, choices, settings.read().cache, facts.classes, facts.objective)
+    labelled, added = labelled_for(models[0], source, choices, site)
     classifiers = [_fitting(model.classifier, labelled) for model in models]
     for name in by:
         split_by(name, labelled)  # a wrong name must not wait for the encoding
@@ -54,7 +54,8 @@ def evaluate(
         _scored(model, _as_arrays(classifier, answers, labelled), labelled, columns, site)
         for model, classifier, answers in zip(models, classifiers, answered, strict=True)
     )
-    return _compared(first, others[0]) if others else first.evaluation
+    found = _compared(first, others[0]) if others else first.evaluation
+    return found.model_copy(update={"options_of_run": str(added)})
 
 
 def write_page(evaluation: Evaluation, path: Path) -> None:
@@ -166,7 +167,11 @@ def _is_part(images: Mask) -> bool:
 
 
 def _notes(facts: AdapterFacts, labelled: Labelled) -> Iterator[str]:
-    if left_out := _without_column(facts, labelled):
+    titles = [title for table in tables_of(labelled.data) for title in table.roles.ignored]
+    left_out = _without_column(facts, labelled)
+    if unread := sorted(set(model_names(titles, left_out).values())):
+        yield f"labels that are not scored, because their columns are unused or not only 0 and 1: {', '.join(unread)}"
+    if left_out := [name for name in left_out if name not in unread]:
         yield f"labels that are not scored, because the table has no column for them: {', '.join(left_out)}"
     if facts.thresholds and facts.objective == "single_label":
         yield f"the scores are those of the likeliest class; they do not use the thresholds of run {facts.run}"

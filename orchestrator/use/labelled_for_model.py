@@ -1,0 +1,63 @@
+"""Reads the labelled images that a model is scored on or adapted to."""
+
+import re
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import replace
+from pathlib import Path
+
+from quorate.infra import settings
+from quorate.orchestrator.discovery.labelled import Labelled, model_names
+from quorate.orchestrator.discovery.options import Option
+from quorate.orchestrator.discovery.reading import Choices
+from quorate.orchestrator.discovery.trained_reading import RunChoices, TrainedReading
+from quorate.orchestrator.experiment.starting_model import folder_of
+from quorate.orchestrator.formatting import listed
+from quorate.orchestrator.storage.journal import read_beginning
+from quorate.orchestrator.use.open_model import Opened
+from quorate.orchestrator.use.review.checked import is_of_review, unused_corrections
+from quorate.schemas.errors import ConfigError
+from quorate.schemas.events import StartedEvent, facts_of
+from quorate.workers.data.run_split import SiteRecords
+from quorate.workers.execution.site import read_site
+from quorate.workers.governance.site_file import SITE_FILE, site_here
+
+NO_FINDING = re.compile(r"no[ _-]?findings?|none|normal|healthy", re.IGNORECASE)
+
+
+def labelled_for(model: Opened, source: Path, choices: Choices, site: Path | None) -> tuple[Labelled, Option]:
+    """The images, and the options that were taken over from the model's run. Raises ConfigError, DataError."""
+    facts, trained = model.adapter.facts, _choices_of(model, site)
+    reading = TrainedReading(
+        source, choices, settings.read().cache, trained=trained, known=facts.classes, objective=facts.objective
+    )
+    found = reading.read()
+    found = replace(found, notes=(*found.notes, *unused_corrections(found, source)))
+    return _without_word_for_none(found, facts.classes), reading.added
+
+
+def _choices_of(model: Opened, site_file: Path | None) -> RunChoices:
+    """Those in the journal of the model's run, or of the site here if it has taken part."""
+    folder = folder_of(model.adapter, model.file)
+    events = map(facts_of, read_beginning(folder) if folder else ())
+    data = next((event.experiment.get("data") for event in events if isinstance(event, StartedEvent)), None)
+    with suppress(ConfigError):
+        if not data and (site := site_here(site_file)) and SiteRecords(site.private).read(model.adapter.facts.run):
+            data = read_site(site_file or SITE_FILE).data.model_dump(mode="json")
+    match data:
+        case {"name": "folder" | "csv", "params": dict(params)}:
+            return replace(RunChoices.of(params), is_known=not is_of_review(Path(params.get("file", ""))))
+    return RunChoices({}, {}, is_known=bool(data))
+
+
+def _without_word_for_none(found: Labelled, known: Sequence[str]) -> Labelled:
+    """With several labels, `No Finding` is none, unless the model has that label or an image has it beside another."""
+    images = found.images
+    real = {name for own in images.texts if len(own) > 1 for name in own} | model_names(images.classes, known).keys()
+    words = [name for name in images.classes if NO_FINDING.fullmatch(name) and name not in real]
+    if images.objective != "multi_label" or not 0 < len(words) < len(images.classes):
+        return found
+    classes = tuple(name for name in images.classes if name not in words)
+    texts = tuple(tuple(name for name in own if name not in words) for own in images.texts)
+    note = f"the model has no label {listed(words)}, so these images count as having no finding"
+    return replace(found, images=replace(images, classes=classes, texts=texts), notes=(*found.notes, note))

@@ -1,0 +1,162 @@
+"""`evaluate` and `adapt` take over what was chosen for the model's run, or name the option that would."""
+
+import shutil
+from pathlib import Path
+
+import pytest
+
+import quorate
+from quorate.orchestrator.discovery.reading import Choices
+from quorate.orchestrator.discovery.trained_reading import RunChoices, TrainedReading
+from quorate.orchestrator.reports._evaluation_text import next_step, result
+from quorate.orchestrator.storage.model_lookup import Wanted
+from quorate.orchestrator.use.adapting.adaptation import adapt
+from quorate.orchestrator.use.open_model import open_model
+from quorate.schemas.errors import DataError
+from tests.support.api_experiments import TOY
+from tests.support.layouts import photos, table
+from tests.support.site_federation import command
+from tests.support.toys import paint
+
+HEADER = "file,label,final,unit"
+CODES = {"amber": 0, "blue": 1, "green": 2}
+
+
+def listed(folder, domain):
+    """`final` has the colour's number, and `label` is right for every second image."""
+    paths = sorted((paint(Path(folder), domains=(domain,), per_class=14) / domain).rglob("*.png"))
+    codes = [CODES[path.parent.name] for path in paths]
+    table(f"{folder}.csv", HEADER, *(f"{p},{(codes[i] + i % 2) % 3},{codes[i]},{i % 14}" for i, p in enumerate(paths)))
+    return Path(f"{folder}.csv").absolute()
+
+
+@pytest.fixture(scope="module")
+def model(tmp_path_factory):
+    with pytest.MonkeyPatch.context() as patch:
+        patch.chdir(tmp_path_factory.mktemp("trained"))
+        params = {"file": listed("old", "flat"), "columns": {"path": "file", "label": "final", "group": "unit"}}
+        params["classes"] = {str(code): name for name, code in CODES.items()}
+        rounds = {"versions": 1, "in_flight": 1, "quorum": 1, "floor": 1}
+        experiment = {"name": "old", "model": TOY, "method": "logistic", "rounds": rounds}
+        yield quorate.run(experiment | {"data": {"name": "csv", "params": params}}, verbose=False)
+
+
+@pytest.fixture(autouse=True)
+def _here(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+
+
+def read(source, params, known=("cat", "dog"), **choices):
+    trained, cache = RunChoices.of(params), Path("cache").absolute()
+    reading = TrainedReading(
+        Path(source), Choices(**choices), cache, trained=trained, known=known, objective="single_label"
+    )
+    found = reading.read()
+    return found.images, "\n".join(found.notes)
+
+
+def counts(images):
+    return dict(zip(images.classes, images.class_counts(), strict=True))
+
+
+def test_the_column_and_the_names_of_the_run_are_scored(model):
+    found = quorate.evaluate(model, listed("new", "noisy"), by="unit")
+    assert found.accuracy == 1 and len(found.by["unit"]) == 14
+    assert found.options_of_run.endswith("--rename 2=green --role class=final --role group=unit")
+    assert f"read as for training, with {found.options_of_run}" in found.notes
+
+
+def test_the_users_column_wins_and_the_next_step_reads_the_same(model):
+    found = quorate.evaluate(model, listed("new", "noisy"), columns={"label": "label"})
+    assert found.accuracy == 0.5
+    assert next_step(found)[1].startswith("quorate review IMAGES --rename 0=amber")
+
+
+@pytest.mark.slow
+def test_adapt_learns_the_column_of_the_run(model):
+    with open_model(Wanted(str(model.folder), plugins=[TOY])) as opened:
+        adapted = adapt(opened, listed("new", "noisy"), Choices())
+    assert "classes from the column 'final'" in " ".join(adapted.notes) and not adapted.step.new_classes
+
+
+def test_an_adapter_without_its_run_says_what_it_does_not_know(model):
+    shutil.copy(model.folder / "adapter.safetensors", ".")
+    words = [f"--rename={code}={name}" for name, code in CODES.items()]
+    done = command("evaluate", "adapter.safetensors", str(listed("new", "noisy")), *words, "--plugin", TOY)
+    said = " ".join(done.output.split())
+    assert "column of labels is not on record here" in said and "It may have learned from some of these." in said
+    assert "may have learned" not in result(quorate.evaluate(model, "new.csv"))
+
+
+def test_corrections_that_are_not_used_are_warned_of(model):
+    paths = sorted(paint(Path("new"), domains=("noisy",), per_class=4).rglob("*.png"))
+    rows = [f"{paths[0]},green,,9,yes", *(f"{path},{path.parent.name},,0," for path in paths[1:])]
+    table("new-review.csv", "path,label,suggestion,suspicion,checked", *rows)
+    Path("new-review.html").touch()
+    assert "the review new-review.csv corrects 1 of these images" in quorate.evaluate(model, "new").notes[-1]
+    assert "corrects" not in str(quorate.evaluate(model, "new-review.csv").notes)
+
+
+def test_the_owners_of_the_run_are_taken_over():
+    photos("new/{c}{i}.png", i=range(20))
+    table("new/t.csv", "file,label,unit", "{c}{i}.png,{c},{i}", i=range(20))
+    assert len(set(read("new", {"columns": {"client": "unit"}})[0].clients)) == 20
+
+
+@pytest.mark.parametrize(("own", "trained"), [("true_label", "final"), ("label", "prediction")])
+def test_true_labels_do_not_give_way_to_the_column_of_the_run(own, trained):
+    photos("new/{c}{i}.png", i=range(10))
+    rows = [f"{{c}}{i}.png,{{c}},{'{c}' if i else 'cat'}" for i in range(10)]
+    table("new/t.csv", f"file,{own},{trained}", *rows)
+    images, said = read("new", {"columns": {"label": trained}})
+    assert counts(images) == {"cat": 10, "dog": 10} and "warning: the run had --role class=" in said
+
+
+def test_the_table_of_the_run_beside_a_new_folder_does_not_label_it():
+    photos("new/{c}/{c}{i}.png", i=range(10))
+    table("old.csv", "file,final", "cat{i}.png,dog", "dog{i}.png,cat", i=range(10))
+    images, said = read("new", {"columns": {"label": "final"}})
+    assert [images.classes[label] for label in images.labels] == [path.parent.name for path in images.paths]
+    assert "warning: the run had --role class=final" in said
+
+
+@pytest.mark.parametrize(
+    ("params", "field"),
+    [
+        ({"groups": ["{group:2}"]}, "name:2"),
+        ({"groups": "{group}/{group:2}"}, "folder-1+name:2"),
+        ({"layout": "{class}/{group:2}"}, "name:2"),
+        ({"roles": {"group": "name:1..2"}}, "name:1..2"),
+        ({"groups": [{"neighbours": 2}]}, "neighbours:2"),
+        ({"groups": ["{group}_frame*"]}, "FIELD"),
+    ],
+)
+def test_groups_by_place_are_only_offered(params, field):
+    photos("new/{c}/x_{p}_{i}.png")
+    images, said = read("new", params)
+    assert not images.groups and f"--role group={field}" in said and "does not fit" not in said
+    assert "the run had" not in read("new", params, roles={"group": ()})[1]
+
+
+@pytest.mark.parametrize(
+    ("folders", "expected"),
+    [("cat dog puppy", {"cat": 5, "dog": 10}), ("Puppy", {"dog": 5}), ("cat dog", {"cat": 5, "dog": 5})],
+)
+def test_only_the_old_names_that_occur_are_renamed(folders, expected):
+    photos("new/{c}/{i}.png", c=folders.split())
+    assert counts(read("new", {"classes": {"puppy": "dog", "kitten": "cat"}})[0]) == expected
+
+
+def test_names_that_may_be_old_or_new_are_only_warned_of():
+    params = {"classes": {"1": "0", "2": "1"}}
+    photos("new/{c}/{i}.png", c="01")
+    images, said = read("new", params, known="01")
+    assert counts(images) == {"0": 5, "1": 5} and "warning: the run had --rename 1=0" in said
+    photos("new/2/{i}.png")
+    assert counts(read("new", params, known="01")[0]) == {"0": 10, "1": 5}
+
+
+def test_a_question_names_the_field_of_the_run():
+    photos("new/{p}_{c}_{i}.png")
+    with pytest.raises(DataError, match="the run had --role class=name:2"):
+        read("new", {"roles": {"class": ["name:2"]}})
