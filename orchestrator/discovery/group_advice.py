@@ -4,6 +4,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
+from statistics import median
 
 from quorate.orchestrator.discovery.field_list import values_of
 from quorate.orchestrator.discovery.fields import ColumnField, Field, PathField
@@ -19,6 +20,9 @@ from quorate.workers.data.table_columns import is_group_name
 
 NEARLY_ALL = 0.85
 """A field is as good as the best one if it keeps this share of its pairs together."""
+
+UNEVEN = 10
+"""A group that is so many times as large as the usual one is named. Its files may only be called in another way."""
 
 BLOCKS, PAUSE = (20, 100), "5min"
 """The neighbours that are tried if no other field helps."""
@@ -42,6 +46,8 @@ def group_advice(pairs: Pairs, images: Images, files: Files) -> str:
     option = Option(roles={"group": (best.name,), **({"split": ()} if images.parts else {})})
     groups = counted(len(best.counts), "group")
     advice = f"{option} keeps {_tied(best, ties)} of {counted(len(ties), 'such pair')} together, in {groups}"
+    if (largest := max(best.counts.values())) > UNEVEN * median(best.counts.values()):
+        advice += f", of which one has {largest:,} images"
     if finer := _finer(best, fields, ties):
         advice += f"; so does the field {finer.name}, in {len(finer.counts):,} groups"
     return f"{advice}; to keep the present groups too, name them in a second --role" if any(images.groups) else advice

@@ -93,6 +93,13 @@ def test_the_advice_takes_an_id_rather_than_an_age_and_names_finer_groups() -> N
     assert re.search(r"group=animal_id keeps .* in 20 groups; so does the field pose_id, in 60 groups", said)
 
 
+def test_the_advice_names_a_group_that_is_much_larger_than_the_others() -> None:
+    _scenes("{c}/{g}_{i}.png", 60)
+    assert "of which one has" not in found("data").said
+    photos("data/{c}/img_{i}.png", size=(24, 24), i=range(100, 120))
+    assert "in 61 groups, of which one has 40 images" in " ".join(found("data").said.split())
+
+
 def test_the_advice_says_that_it_would_replace_the_present_groups() -> None:
     for path, g in _scenes("{c}/{g}_{i}.png", 48).items():
         path.rename(path.with_name(f"{path.stem}_{(g + 7 * int(path.stem[-1])) % 24}.png"))
