@@ -20,7 +20,7 @@ from quorate.workers.data.image_tables import table_files
 from quorate.workers.data.images import NO_DOMAIN, Images
 from quorate.workers.data.joined_tables import Join
 from quorate.workers.data.layouts import matching_files
-from quorate.workers.data.table_columns import TARGETS
+from quorate.workers.data.table_columns import TARGETS, plain
 from quorate.workers.data.train_test_split import PARTS
 
 FEW_ALIKE = 3
@@ -104,6 +104,13 @@ class Origins:
         joins = {table: Join.model_validate(join) for table, join in self._params.get("tables", {}).items()}
         return [f"in {table}, {join}" for table, join in joins.items() if join.matches]
 
+    def _other_titles(self, role: str) -> str:
+        """What further tables call a column that is known by its number."""
+        tables = (table for table in self._tables if table.roles.has_header)
+        titles = {table.sheet.header[i] for table in tables for own, i in table.roles.places.items() if own == role}
+        others = sorted(repr(title) for title in titles if plain(title) != plain(self._columns[role]))
+        return f" (in other tables {listed(others)})" if others else ""
+
     def _is_chosen(self, role: str) -> bool:
         """Whether `roles` or the layout gives a role."""
         return role in self._roles or f"{{{role}" in self._layout
@@ -112,8 +119,8 @@ class Origins:
         """field, columns: what a layout and a table call the role."""
         if field in self._roles:
             return (" and " if field == "group" else ", or else ").join(self._roles[field])
-        if name := next((name for role, name in self._columns.items() if role in columns), None):
-            return f"the column {name!r}"
+        if role := next((role for role in self._columns if role in columns), None):
+            return f"the column {self._columns[role]!r}{self._other_titles(role)}"
         if f"{{{field}" in self._layout:
             name = "" if " and " in self._layout else field_in(self._layout, field)
             return name or f"the layout {self._layout}"

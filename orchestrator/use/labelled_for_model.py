@@ -10,7 +10,8 @@ from quorate.infra import settings
 from quorate.orchestrator.discovery.labelled import Labelled, model_names
 from quorate.orchestrator.discovery.options import Option
 from quorate.orchestrator.discovery.reading import Choices
-from quorate.orchestrator.discovery.trained_reading import RunChoices, TrainedReading
+from quorate.orchestrator.discovery.run_choices import RunChoices
+from quorate.orchestrator.discovery.trained_reading import TrainedReading
 from quorate.orchestrator.experiment.starting_model import folder_of
 from quorate.orchestrator.formatting import listed
 from quorate.orchestrator.storage.journal import read_beginning
@@ -25,9 +26,17 @@ from quorate.workers.governance.site_file import SITE_FILE, site_here
 NO_FINDING = re.compile(r"no[ _-]?findings?|none|normal|healthy", re.IGNORECASE)
 
 
-def labelled_for(model: Opened, source: Path, choices: Choices, site: Path | None) -> tuple[Labelled, Option]:
-    """The images, and the options that were taken over from the model's run. Raises ConfigError, DataError."""
-    facts, trained = model.adapter.facts, _choices_of(model, site)
+def labelled_for(
+    models: Sequence[Opened], source: Path, choices: Choices, site: Path | None
+) -> tuple[Labelled, Option]:
+    """The images, and the options that were taken over from the first model's run. Raises ConfigError, DataError.
+
+    A class that only a second model has, or that was added by adapting, keeps its name.
+    """
+    facts, trained = models[0].adapter.facts, _choices_of(models[0], site)
+    further = {name for model in models for name in model.adapter.facts.classes} - set(facts.classes_of_run)
+    kept = model_names(trained.renames, list(further))
+    trained = replace(trained, renames={old: new for old, new in trained.renames.items() if old not in kept})
     reading = TrainedReading(
         source, choices, settings.read().cache, trained=trained, known=facts.classes, objective=facts.objective
     )
@@ -46,8 +55,9 @@ def _choices_of(model: Opened, site_file: Path | None) -> RunChoices:
             data = read_site(site_file or SITE_FILE).data.model_dump(mode="json")
     match data:
         case {"name": "folder" | "csv", "params": dict(params)}:
-            return replace(RunChoices.of(params), is_known=not is_of_review(Path(params.get("file", ""))))
-    return RunChoices({}, {}, is_known=bool(data))
+            found = RunChoices.of(params)
+            return replace(found, is_known=False) if is_of_review(Path(params.get("file", ""))) else found
+    return RunChoices(is_known=bool(data))
 
 
 def _without_word_for_none(found: Labelled, known: Sequence[str]) -> Labelled:

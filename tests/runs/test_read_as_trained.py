@@ -7,10 +7,12 @@ import pytest
 
 import quorate
 from quorate.orchestrator.discovery.reading import Choices
-from quorate.orchestrator.discovery.trained_reading import RunChoices, TrainedReading
+from quorate.orchestrator.discovery.run_choices import RunChoices
+from quorate.orchestrator.discovery.trained_reading import TrainedReading
 from quorate.orchestrator.reports._evaluation_text import next_step, result
 from quorate.orchestrator.storage.model_lookup import Wanted
 from quorate.orchestrator.use.adapting.adaptation import adapt
+from quorate.orchestrator.use.labelled_for_model import labelled_for
 from quorate.orchestrator.use.open_model import open_model
 from quorate.schemas.errors import DataError
 from tests.support.api_experiments import TOY
@@ -153,10 +155,67 @@ def test_names_that_may_be_old_or_new_are_only_warned_of():
     images, said = read("new", params, known="01")
     assert counts(images) == {"0": 5, "1": 5} and "warning: the run had --rename 1=0" in said
     photos("new/2/{i}.png")
-    assert counts(read("new", params, known="01")[0]) == {"0": 10, "1": 5}
+    images, said = read("new", params, known="01")
+    assert counts(images) == {"0": 5, "1": 5, "2": 5} and "the run had --rename 1=0 --rename 2=1" in said
 
 
 def test_a_question_names_the_field_of_the_run():
     photos("new/{p}_{c}_{i}.png")
     with pytest.raises(DataError, match="the run had --role class=name:2"):
         read("new", {"roles": {"class": ["name:2"]}})
+
+
+def test_a_column_that_one_owner_lacks_is_not_taken_by_its_place():
+    photos("new/{o}/{o}{c}{i}.png")
+    table("new/berlin/t.csv", "file,label,final", "berlin{c}{i}.png,{c},{c}")
+    table("new/paris/t.csv", "file,label,nearby", "paris{c}{i}.png,{c},cat")
+    assert counts(read("new", {"columns": {"label": "final"}})[0]) == {"cat": 10, "dog": 10}
+    assert "column 'final' (in other tables 'nearby')" in read("new", {}, roles={"class": ("final",)})[1]
+
+
+def test_a_table_with_a_column_for_each_class_may_have_a_new_one():
+    photos("new/{c}{i}.png", c="xyz")
+    table("new/t.csv", "file,cat,dog,fox", "x{i}.png,1,0,0", "y{i}.png,0,1,0", "z{i}.png,0,0,1")
+    images, said = read("new", {"label_columns": ["cat", "dog"], "one_hot": True})
+    assert counts(images) == {"cat": 5, "dog": 5, "fox": 5} and "the run had" not in said
+
+
+@pytest.mark.parametrize(
+    ("params", "line"),
+    [
+        ({"columns": {"label": "name"}}, "read as for training, with --column label=name"),
+        ({"columns": {"label": 3}}, "column of labels is not on record"),
+        ({"layout": "*/{class}_*"}, "warning: the run had --layout '**/{class}_*'"),
+    ],
+)
+def test_no_choice_of_classes_is_dropped_in_silence(params, line):
+    photos("new/{c}_{i}.png", i=range(10))
+    table("new/t.csv", "file,label,name", "cat_{i}.png,dog,cat", "dog_{i}.png,cat,dog", i=range(10))
+    assert line in read("new", params)[1]
+
+
+def test_numbered_patients_of_one_class_are_not_renamed():
+    photos("new/cat/{p}/{i}.png", p="01")
+    assert counts(read("new", {"classes": {"0": "cat", "1": "dog"}})[0]) == {"cat": 10}
+
+
+def test_the_users_names_come_on_top_of_those_of_the_run():
+    photos("new/{c}/{i}.png", c=["kitten", "puppy", "hound"])
+    params = {"classes": {"kitten": "cat", "puppy": "dog"}}
+    images, _ = read("new", params, classes={"hound": "dog", "kitten": "kitten"})
+    assert counts(images) == {"dog": 10, "kitten": 5}
+
+
+def test_a_class_that_was_added_by_adapting_keeps_its_name(model):
+    source = listed("new", "noisy")
+    with open_model(Wanted(str(model.folder), plugins=[TOY])) as opened:
+        adapted = adapt(opened, source, Choices(classes={"2": "2"})).model
+        for models in ([adapted], [opened, adapted]):
+            assert set(labelled_for(models, source, Choices(), None)[0].images.classes) == {"amber", "blue", "2"}
+
+
+def test_a_kept_label_with_its_old_name_is_no_correction(model):
+    path, *_ = listed("new", "noisy").read_text().splitlines()[1].split(",")
+    table("new-review.csv", "path,label,suggestion,suspicion,checked", f"{path},0,,9,yes")
+    Path("new-review.html").touch()
+    assert "corrects" not in str(quorate.evaluate(model, "new.csv").notes)

@@ -50,7 +50,7 @@ def adapt(parent: Opened, source: Path, choices: Choices, on_stage: Callable[[st
     if parent.wanted.error_rate is not None:
         raise ConfigError("an adapted model promises no error rate", hint="do not name one")
     known = parent.adapter.facts.classes
-    labelled, _ = labelled_for(parent, source, choices, parent.wanted.site)
+    labelled, _ = labelled_for([parent], source, choices, parent.wanted.site)
     _check_images(labelled, known)
     labelled, features = readable_features(labelled, parent.classifier._image_features)
     classes, y = _classes(labelled, known)

@@ -5,6 +5,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
+from typing import Any
 
 import numpy as np
 
@@ -100,12 +101,21 @@ def unused_corrections(labelled: Labelled, source: Path) -> Iterator[str]:
     listing = Path(str(labelled.data.params.get("file", ""))).resolve()
     for table in (own for own in tables if own.is_file() and own.resolve() != listing and CHECKED in _header(own)):
         with suppress(DataError):
-            header, rows = read_rows(table, table.parent)
-            given = {file_key(row.path): labels_in(row, labelled) for row in rows if row.cells[header.index(CHECKED)]}
-            pairs = zip(labelled.images.paths, labelled.labels, strict=True)
-            if count := sum(set(given.get(file_key(path), own)) != set(own) for path, own in pairs):
+            if count := _corrected(labelled, table):
                 cure = f"to use its labels, name it in place of {source}"
                 yield f"warning: the review {os.path.relpath(table)} corrects {count:,} of these images; {cure}"
+
+
+def _corrected(labelled: Labelled, table: Path) -> int:
+    """The number of checked images with other labels in a table, which may have the old names. Raises DataError."""
+    header, rows = read_rows(table, table.parent)
+    params: dict[str, Any] = dict(labelled.data.params)
+    renames, count = params.get("classes") or {}, 0
+    checked = {file_key(row.path): labels_in(row, labelled) for row in rows if row.cells[header.index(CHECKED)]}
+    for path, labels in zip(labelled.images.paths, labelled.labels, strict=True):
+        given = checked.get(file_key(path), labels)
+        count += set(labels) not in (set(given), {renames.get(name, name) for name in given})
+    return count
 
 
 def is_of_review(file: Path) -> bool:

@@ -44,7 +44,7 @@ def evaluate(
 
     by: columns to split the scores by. site: the site.yaml whose records tell what was trained on.
     """
-    labelled, added = labelled_for(models[0], source, choices, site)
+    labelled, added = labelled_for(models, source, choices, site)
     classifiers = [_fitting(model.classifier, labelled) for model in models]
     for name in by:
         split_by(name, labelled)  # a wrong name must not wait for the encoding
