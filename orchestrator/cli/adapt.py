@@ -49,10 +49,6 @@ def adapt(model: str, images: Path, to: Path, **options: Any) -> None:
         formatting.print_note(note)
     is_also_run = not to.is_absolute() and (FOLDER / to).exists()
     folder = shlex.quote(f"{'./' if is_also_run else ''}{formatting.path_text(to)}")
-    lines = [
-        *adapting.summary(adapted),
-        f"wrote {folder}",
-        f"next: quorate evaluate {folder} OTHER_LABELLED_IMAGES",
-        f"then: quorate serve {folder}",
-    ]
-    formatting.print_lines(formatting.stdout(), "\n".join(lines), wrap=True)
+    formatting.print_lines(formatting.stdout(), "\n".join([*adapting.summary(adapted), f"wrote {folder}"]), wrap=True)
+    evaluate = f"quorate evaluate {folder} OTHER_LABELLED_IMAGES {formatting.plain(adapted.options)}".rstrip()
+    formatting.print_lines(formatting.stdout(), f"next: {evaluate}\nthen: quorate serve {folder}")

@@ -63,7 +63,8 @@ class Confirmation:
         """A warning if the pairs show that images are not independent, with the option that may cure it."""
         if not (warning := pairs_warning(self.pairs)):
             if (count := sum(pair.likeness >= SAME_SHAPES for pair in self.pairs)) >= SEVERAL:
-                yield f"{count} of the closest pairs on the page have the same shapes (if they are copies, name groups)"
+                cure = "let Quorate make the split with --role split=" if self.trial.images.parts else "name groups"
+                yield f"{count} of the closest pairs on the page have the same shapes (if they are copies, {cure})"
             return
         if any("neighbours" in rule for rule in self.trial.reading.params.get("groups", ())):
             yield f"{warning} (a group may end within a burst; larger groups cut fewer of them)"

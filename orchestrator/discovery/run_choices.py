@@ -18,12 +18,19 @@ class RunChoices:
     """options: that of each role, if it needs one. renames: the new name for each old name of a class.
 
     has_groups: also if no option stands for them. is_known: False if the name of the labels' column is not on record.
+    is_final: False if the model was adapted since, maybe with other choices. file: the site's, if it has the choices.
     """
 
     options: Mapping[str, Option] = field(default_factory=dict)
     renames: Mapping[str, str] = field(default_factory=dict)
     has_groups: bool = False
     is_known: bool = True
+    is_final: bool = True
+    file: str = ""
+
+    def had(self, what: Option | str) -> str:
+        """The beginning of a sentence on a choice. A site's file may have changed since the run."""
+        return f"{self.file} has {what}" if self.file else f"the run had {what}"
 
     @classmethod
     def of(cls, params: Mapping[str, Any]) -> Self:

@@ -51,25 +51,25 @@ class TrainedReading:
             found = self._with(Option())
         except DataError as e:
             if option := self._options.get("class"):
-                e.hint = "; ".join(filter(None, [e.hint, f"the run had {option}"]))
+                e.hint = "; ".join(filter(None, [e.hint, self._trained.had(option)]))
             raise
         if found.experiment or found.site or found.data.name == "huggingface":
             return found
         for role, option in self._options.items():
-            has_flags = role == "class" and "label_columns" in found.data.params and "+" in str(option)
-            if RunChoices.of(found.data.params).options.get(role) != option and not has_flags:
+            if RunChoices.of(found.data.params).options.get(role) != option:
                 found = self._with_role(found, role, option)
         found = self._renamed(found)
-        added = [f"read as for training, with {self.added}"] if str(self.added) else []
+        how = f"in {self._trained.file}" if self._trained.file else "for training"
+        added = [f"read as {how}, with {self.added}"] if str(self.added) else []
         return replace(found, notes=(*added, *found.notes, *self._warnings, *self._not_on_record(found)))
 
     def _not_on_record(self, found: Labelled) -> Iterator[str]:
         """Lines on choices of the run that cannot be named."""
         is_open = not (any(found.images.groups) or "group" in self._options or _is_named("group", self._choices))
         if self._trained.has_groups and is_open:
-            yield "warning: the run had groups; if these images have some too, name them with --role group=FIELD"
+            yield f"warning: {self._trained.had('groups')}; if these images have some too, add --role group=FIELD"
         tables = () if self._trained.is_known or self._choices.names_classes else tables_of(found.data)
-        if any(table.roles.ignored and "suspicion" not in table.roles.ignored for table in tables):
+        if any(table.roles.ignored for table in tables) and not _is_reviewed(found):
             yield "the run's column of labels is not on record here; if it was another one, add --role class=NAME"
 
     def _with(self, option: Option) -> Labelled:
@@ -85,40 +85,64 @@ class TrainedReading:
     def _with_role(self, found: Labelled, role: str, option: Option) -> Labelled:
         """The images with the run's field for a role, if their own table has it. Otherwise warns if it may matter."""
         is_own = _is_own_column(found, role, option)
-        if not is_own and (role == "owner" or (role == "group" and any(found.images.groups))):
+        is_settled = {"class": _is_reviewed(found), "owner": True, "group": any(found.images.groups)}[role]
+        if is_settled and not is_own:
             return found
         try:
             other = self._with(option)
         except (ConfigError, DataError) as e:
             if is_own or role == "group":
-                self._warnings.append(f"warning: the run had {option}, which does not fit these images: {e.message}")
+                self._warn(option, f"that does not fit these images: {e.message}")
             return found
-        is_unknown = not model_names(other.images.classes, self._old_and_new)
-        before, after = _labels(found), _labels(other)
-        agree = before == after if is_own else all(after.get(path, own) == own for path, own in before.items())
-        if role == "class" and (is_unknown or agree):
-            return found
-        is_same_table = other.data.params.get("file") == found.data.params.get("file")
-        if is_own and is_same_table and other.images.objective == found.images.objective and (role == "class" or agree):
+        if is_own and self._can_replace(found, other, role):
             self.added = self.added.then(option)
             return other
-        self._warnings.append(f"warning: the run had {option}; if that field means the same here, add this option")
+        if role != "class" or self._contradicts(found, other, is_own=is_own):
+            self._warn(option, "if that field means the same here, add this option")
         return found
 
+    def _can_replace(self, found: Labelled, other: Labelled, role: str) -> bool:
+        """Whether a reading with another column is safe to take. A further column of 0 and 1 may be a new class."""
+        if not self._trained.is_final or other.data.params.get("file") != found.data.params.get("file"):
+            return False
+        if role != "class":
+            return _labels(other) == _labels(found)
+        have_flags = all("label_columns" in own.data.params for own in (found, other))
+        fits = other.images.objective == self._objective and bool(model_names(other.images.classes, self._old_and_new))
+        return fits and not (have_flags and found.images.objective == self._objective)
+
+    def _contradicts(self, found: Labelled, other: Labelled, *, is_own: bool) -> bool:
+        """Whether the run's field gives some images other labels that the model could be scored on."""
+        if other.images.objective == "multi_label" != self._objective:
+            return False
+        labels = _labels(other)
+        differs = any(labels.get(path, own) != own for path, own in _labels(found).items())
+        return differs and (is_own or bool(model_names(other.images.classes, self._old_and_new)))
+
+    def _has_same_codes(self, found: Labelled) -> bool:
+        """Numbers only mean the same in the same field, and if the run has had all of them."""
+        is_same_field = RunChoices.of(found.data.params).options.get("class") == self._trained.options.get("class")
+        expected = {*self._known, *self._trained.renames, *self._choices.classes.values()}
+        return is_same_field and all(name in expected for name in found.images.classes if name.isdecimal())
+
+    def _warn(self, option: Option, advice: str) -> None:
+        self._warnings.append(f"warning: {self._trained.had(option)}; {advice}")
+
     def _renamed(self, found: Labelled) -> Labelled:
-        """The images with the run's names for classes, unless one of the old names is a class of the model too."""
+        """The images with the run's names for classes, unless their present names may mean something else."""
         classes = [name for name in found.images.classes if name not in self._choices.classes.values()]
         names = {own: self._renames[old] for own, old in sorted(model_names(classes, list(self._renames)).items())}
         known = model_names(names, self._known)
         option = Option(classes={old: new for old, new in names.items() if known.get(old) != new})
         if not option.classes:
             return found
-        if known.keys().isdisjoint(option.classes):
+        is_clear = not any(map(str.isdecimal, option.classes)) or self._has_same_codes(found)
+        if is_clear and self._trained.is_final and known.keys().isdisjoint(option.classes):
             with suppress(DataError):
                 found = self._with(option)
                 self.added = self.added.then(option)
                 return found
-        self._warnings.append(f"warning: the run had {option}; if these images have the old names, add that too")
+        self._warn(option, "if these images have the old names, add that too")
         return found
 
 
@@ -146,6 +170,11 @@ def _can_give(table: ReadTable, role: str, names: Sequence[str]) -> bool:
         return False
     is_true = table.target is not None and table.is_called_true(table.target)
     return role != "class" or not (is_true or any(table.has_answers(places[title]) for title in titles))
+
+
+def _is_reviewed(found: Labelled) -> bool:
+    """Whether the labels are those of a review's table."""
+    return any("suspicion" in table.roles.ignored for table in tables_of(found.data))
 
 
 def _labels(found: Labelled) -> dict[Path, set[str]]:

@@ -36,7 +36,8 @@ def labelled_for(
     facts, trained = models[0].adapter.facts, _choices_of(models[0], site)
     further = {name for model in models for name in model.adapter.facts.classes} - set(facts.classes_of_run)
     kept = model_names(trained.renames, list(further))
-    trained = replace(trained, renames={old: new for old, new in trained.renames.items() if old not in kept})
+    renames = {**trained.renames, **kept}
+    trained = replace(trained, renames=renames, is_final=not facts.adaptations)
     reading = TrainedReading(
         source, choices, settings.read().cache, trained=trained, known=facts.classes, objective=facts.objective
     )
@@ -50,12 +51,13 @@ def _choices_of(model: Opened, site_file: Path | None) -> RunChoices:
     folder = folder_of(model.adapter, model.file)
     events = map(facts_of, read_beginning(folder) if folder else ())
     data = next((event.experiment.get("data") for event in events if isinstance(event, StartedEvent)), None)
+    file = "" if data else str(site_file or SITE_FILE)
     with suppress(ConfigError):
         if not data and (site := site_here(site_file)) and SiteRecords(site.private).read(model.adapter.facts.run):
-            data = read_site(site_file or SITE_FILE).data.model_dump(mode="json")
+            data = read_site(Path(file)).data.model_dump(mode="json")
     match data:
         case {"name": "folder" | "csv", "params": dict(params)}:
-            found = RunChoices.of(params)
+            found = replace(RunChoices.of(params), file=file)
             return replace(found, is_known=False) if is_of_review(Path(params.get("file", ""))) else found
     return RunChoices(is_known=bool(data))
 

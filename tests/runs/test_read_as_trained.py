@@ -10,18 +10,21 @@ from quorate.orchestrator.discovery.reading import Choices
 from quorate.orchestrator.discovery.run_choices import RunChoices
 from quorate.orchestrator.discovery.trained_reading import TrainedReading
 from quorate.orchestrator.reports._evaluation_text import next_step, result
+from quorate.orchestrator.storage import run_folder
 from quorate.orchestrator.storage.model_lookup import Wanted
 from quorate.orchestrator.use.adapting.adaptation import adapt
 from quorate.orchestrator.use.labelled_for_model import labelled_for
 from quorate.orchestrator.use.open_model import open_model
 from quorate.schemas.errors import DataError
+from tests.support import toys
 from tests.support.api_experiments import TOY
 from tests.support.layouts import photos, table
-from tests.support.site_federation import command
+from tests.support.site_federation import Federation, command
 from tests.support.toys import paint
 
 HEADER = "file,label,final,unit"
 CODES = {"amber": 0, "blue": 1, "green": 2}
+NAMES = {str(code): name for name, code in CODES.items()}
 
 
 def listed(folder, domain):
@@ -37,7 +40,7 @@ def model(tmp_path_factory):
     with pytest.MonkeyPatch.context() as patch:
         patch.chdir(tmp_path_factory.mktemp("trained"))
         params = {"file": listed("old", "flat"), "columns": {"path": "file", "label": "final", "group": "unit"}}
-        params["classes"] = {str(code): name for name, code in CODES.items()}
+        params["classes"] = NAMES
         rounds = {"versions": 1, "in_flight": 1, "quorum": 1, "floor": 1}
         experiment = {"name": "old", "model": TOY, "method": "logistic", "rounds": rounds}
         yield quorate.run(experiment | {"data": {"name": "csv", "params": params}}, verbose=False)
@@ -69,9 +72,9 @@ def test_the_column_and_the_names_of_the_run_are_scored(model):
 
 
 def test_the_users_column_wins_and_the_next_step_reads_the_same(model):
-    found = quorate.evaluate(model, listed("new", "noisy"), columns={"label": "label"})
+    found = quorate.evaluate(model, listed("new", "noisy"), columns={"label": "label"}, rename=NAMES)
     assert found.accuracy == 0.5
-    assert next_step(found)[1].startswith("quorate review IMAGES --rename 0=amber")
+    assert next_step(found)[1] == "quorate review IMAGES --role group=unit"
 
 
 @pytest.mark.slow
@@ -206,12 +209,15 @@ def test_the_users_names_come_on_top_of_those_of_the_run():
     assert counts(images) == {"dog": 10, "kitten": 5}
 
 
-def test_a_class_that_was_added_by_adapting_keeps_its_name(model):
+def test_an_adapted_model_may_have_other_choices_than_its_run(model):
     source = listed("new", "noisy")
     with open_model(Wanted(str(model.folder), plugins=[TOY])) as opened:
-        adapted = adapt(opened, source, Choices(classes={"2": "2"})).model
-        for models in ([adapted], [opened, adapted]):
-            assert set(labelled_for(models, source, Choices(), None)[0].images.classes) == {"amber", "blue", "2"}
+        adapted = adapt(opened, source, Choices(classes={"2": "2"}))
+        compared, _ = labelled_for([opened, adapted.model], source, Choices(), None)
+        alone, added = labelled_for([adapted.model], source, Choices(), None)
+    assert set(compared.images.classes) == {"amber", "blue", "2"}
+    assert not str(added) and "warning: the run had --role class=final" in str(alone.notes)
+    assert adapted.options == "--rename 0=amber --rename 1=blue --rename 2=2 --role class=final --role group=unit"
 
 
 def test_a_kept_label_with_its_old_name_is_no_correction(model):
@@ -219,3 +225,42 @@ def test_a_kept_label_with_its_old_name_is_no_correction(model):
     table("new-review.csv", "path,label,suggestion,suspicion,checked", f"{path},0,,9,yes")
     Path("new-review.html").touch()
     assert "corrects" not in str(quorate.evaluate(model, "new.csv").notes)
+
+
+@pytest.mark.parametrize(
+    ("column", "codes", "classes"), [("dx", "01", "cat dog"), ("dx", "12", "1 2"), ("label", "01", "0 1")]
+)
+def test_numbers_are_renamed_only_if_the_column_and_its_codes_are_the_same(column, codes, classes):
+    photos("new/{c}_{i}.png", c=codes)
+    table("new/t.csv", f"file,{column}", "{c}_{i}.png,{c}", c=codes)
+    images, _ = read("new", {"columns": {"label": "dx"}, "classes": {"0": "cat", "1": "dog"}})
+    assert images.classes == tuple(classes.split())
+
+
+def test_the_runs_column_is_warned_of_if_it_has_unknown_values():
+    photos("new/{c}{i}.png")
+    table("new/t.csv", "file,label,final", "{c}{i}.png,{c},{i}.0")
+    assert "warning: the run had --role class=final" in read("new", {"columns": {"label": "final"}})[1]
+
+
+def test_a_further_column_of_marks_does_not_give_a_model_with_one_class_several():
+    photos("new/{c}{i}.png", c="xyz")
+    table("new/t.csv", "file,cat,dog,blurry", "x{i}.png,1,0,0", "y{i}.png,0,1,0", "z{i}.png,0,1,1")
+    assert counts(read("new", {"label_columns": ["cat", "dog"], "one_hot": True})[0]) == {"cat": 5, "dog": 10}
+
+
+def test_no_advice_undoes_the_corrections_of_a_review():
+    photos("new/{c}{i}.png")
+    table("new/t.csv", "file,final", "cat{i}.png,dog", "dog{i}.png,cat")
+    table("new-review.csv", "path,label,suggestion,suspicion,checked", "new/{c}{i}.png,{c},,0,yes")
+    assert "the run had" not in read("new-review.csv", {"columns": {"label": "final"}})[1]
+
+
+@pytest.mark.slow
+def test_at_a_site_the_choices_are_those_of_its_file(tmp_path):
+    data = {"params": {"root": "images", "classes": {"green": "blue"}}}
+    outcome = Federation(tmp_path, {"data": data}).run("joint", method={"name": "logistic"})
+    folder = run_folder.save(outcome, toys.experiment(sites=("north", "south"), method={"name": "logistic"}))
+    paint(Path("new"), domains=("noisy",), per_class=4)
+    done = command("evaluate", str(folder), "new", "--data", "north/site.yaml", "--plugin", TOY)
+    assert "read as in north/site.yaml, with --rename green=blue" in done.output and "lacks" not in done.output

@@ -7,6 +7,7 @@ from pathlib import Path
 import torch
 
 from quorate.orchestrator.discovery.labelled import Labelled, model_names
+from quorate.orchestrator.discovery.options import Option
 from quorate.orchestrator.discovery.reading import Choices
 from quorate.orchestrator.formatting import listed
 from quorate.orchestrator.storage import run_folder
@@ -32,11 +33,15 @@ MOST_IMAGES = 10_000
 
 @dataclass(frozen=True)
 class Adapted:
-    """model: the new one. parent: the original one. notes: lines for the user."""
+    """model: the new one. parent: the original one. notes: lines for the user.
+
+    options: those that read the classes, owners and groups of further such images.
+    """
 
     model: Opened
     parent: Opened
     notes: tuple[str, ...]
+    options: str = ""
 
     @property
     def step(self) -> Adaptation:
@@ -50,7 +55,7 @@ def adapt(parent: Opened, source: Path, choices: Choices, on_stage: Callable[[st
     if parent.wanted.error_rate is not None:
         raise ConfigError("an adapted model promises no error rate", hint="do not name one")
     known = parent.adapter.facts.classes
-    labelled, _ = labelled_for([parent], source, choices, parent.wanted.site)
+    labelled, added = labelled_for([parent], source, choices, parent.wanted.site)
     _check_images(labelled, known)
     labelled, features = readable_features(labelled, parent.classifier._image_features)
     classes, y = _classes(labelled, known)
@@ -73,7 +78,8 @@ def adapt(parent: Opened, source: Path, choices: Choices, on_stage: Callable[[st
     left_out = (f"left out: {reason}" for reason in labelled.unreadable)
     warnings = _warnings(step, classes, [classes[place] for place in found.tolist()])
     notes = (*parent.notes_on_choice, *labelled.notes, *left_out, *warnings)
-    return Adapted(_with_step(parent, step, tensors), parent, notes)
+    options = added.then(Option(columns=choices.columns, classes=choices.classes, roles=choices.roles))
+    return Adapted(_with_step(parent, step, tensors), parent, notes, str(options))
 
 
 def _check_model(model: Classifier) -> None:
