@@ -32,6 +32,7 @@ from quorate.workers.data.image_copies import with_copies
 from quorate.workers.data.images import NO_DOMAIN, Images, Indices, ListedImage, build_images, why_unreadable
 from quorate.workers.data.owners import Owner, Owners, read_images
 from quorate.workers.data.patients import with_patients
+from quorate.workers.data.table_columns import whole_numbers
 from quorate.workers.data.train_test_split import all_for_testing
 from quorate.workers.execution.site import read_site
 
@@ -100,14 +101,17 @@ def read_labelled(
 
 
 def model_names(names: Iterable[str], known: Sequence[str]) -> dict[str, str]:
-    """For each name that a model knows, its spelling there: `Oak_Tree` finds `oak tree`."""
+    """For each name that a model knows, its spelling there: `Oak_Tree` finds `oak tree`, and `1.0` finds `1`."""
     names = set(names)
     variants = {name: same for same in separator_variants([*names, *known]) for name in same}
     found = {
         name: matching_name(name, known) or next((other for other in variants.get(name, ()) if other in known), None)
         for name in names
     }
-    return {name: match for name, match in found.items() if match}
+    whole = {
+        name: number for name, number in whole_numbers({*names, *known}).items() if name in names and number in known
+    }
+    return whole | {name: match for name, match in found.items() if match}
 
 
 def _refusal(question: Question) -> DataError:

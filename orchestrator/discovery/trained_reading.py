@@ -4,6 +4,7 @@ A column with the same name and a renamed class are taken over. A place in the p
 mean something else in new data, so it is only offered.
 """
 
+import re
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
@@ -19,6 +20,9 @@ from quorate.schemas.objective import Objective
 from quorate.workers.data._opened_once import remembering_files
 from quorate.workers.data.path_fields import PATH_FIELD
 from quorate.workers.data.table_columns import plain
+
+CODE = re.compile(r"-?\d+(\.0)?")
+"""A number for a class. pandas writes `1.0` if a column has empty cells."""
 
 
 class TrainedReading:
@@ -123,7 +127,8 @@ class TrainedReading:
         """Numbers only mean the same in the same field, and if the run has had all of them."""
         is_same_field = RunChoices.of(found.data.params).options.get("class") == self._trained.options.get("class")
         expected = {*self._known, *self._trained.renames, *self._choices.classes.values()}
-        return is_same_field and all(name in expected for name in found.images.classes if name.isdecimal())
+        codes = list(filter(CODE.fullmatch, found.images.classes))
+        return is_same_field and len(model_names(codes, list(expected))) == len(codes)
 
     def _warn(self, option: Option, advice: str) -> None:
         self._warnings.append(f"warning: {self._trained.had(option)}; {advice}")
@@ -136,7 +141,7 @@ class TrainedReading:
         option = Option(classes={old: new for old, new in names.items() if known.get(old) != new})
         if not option.classes:
             return found
-        is_clear = not any(map(str.isdecimal, option.classes)) or self._has_same_codes(found)
+        is_clear = not any(map(CODE.fullmatch, option.classes)) or self._has_same_codes(found)
         if is_clear and self._trained.is_final and known.keys().isdisjoint(option.classes):
             with suppress(DataError):
                 found = self._with(option)

@@ -228,7 +228,14 @@ def test_a_kept_label_with_its_old_name_is_no_correction(model):
 
 
 @pytest.mark.parametrize(
-    ("column", "codes", "classes"), [("dx", "01", "cat dog"), ("dx", "12", "1 2"), ("label", "01", "0 1")]
+    ("column", "codes", "classes"),
+    [
+        ("dx", "01", "cat dog"),
+        ("dx", "12", "1 2"),
+        ("label", "01", "0 1"),
+        ("dx", ["0.0", "1.0"], "cat dog"),
+        ("dx", ["1.0", "2.0"], "1.0 2.0"),
+    ],
 )
 def test_numbers_are_renamed_only_if_the_column_and_its_codes_are_the_same(column, codes, classes):
     photos("new/{c}_{i}.png", c=codes)
