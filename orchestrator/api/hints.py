@@ -35,5 +35,5 @@ def python_hints() -> Iterator[None]:
         yield
     except QuorateError as error:
         for option, argument in REWORDED.items():
-            error.hint = re.sub(option, argument, error.hint)
+            error.hint = "; ".join(re.sub(option, argument, clause) for clause in error.hint.split("; "))
         raise

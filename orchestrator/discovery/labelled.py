@@ -46,6 +46,7 @@ class Labelled:
 
     data: says how they were read. experiment, site: the file that names them, if there is one.
     notes: sentences on how they were read. unreadable: why files were left out.
+    offers: sentences on the options of a model's run that were not taken over.
     """
 
     images: Images
@@ -54,6 +55,11 @@ class Labelled:
     site: SiteData | None = None
     notes: tuple[str, ...] = ()
     unreadable: tuple[str, ...] = ()
+    offers: tuple[str, ...] = ()
+
+    def with_offers(self, hint: str) -> str:
+        """The hint of an error, followed by these options."""
+        return "; ".join([hint, *self.offers])
 
     @property
     def units(self) -> Indices:
@@ -108,9 +114,8 @@ def model_names(names: Iterable[str], known: Sequence[str]) -> dict[str, str]:
         name: matching_name(name, known) or next((other for other in variants.get(name, ()) if other in known), None)
         for name in names
     }
-    whole = {
-        name: number for name, number in whole_numbers({*names, *known}).items() if name in names and number in known
-    }
+    pairs = whole_numbers({*names, *known}).items()
+    whole = {name: other for pair in pairs for name, other in (pair, pair[::-1]) if name in names and other in known}
     return whole | {name: match for name, match in found.items() if match}
 
 

@@ -19,12 +19,14 @@ class RunChoices:
 
     has_groups: also if no option stands for them. is_known: False if the name of the labels' column is not on record.
     is_final: False if the model was adapted since, maybe with other choices. file: the site's, if it has the choices.
+    has_table: a table lists the images.
     """
 
     options: Mapping[str, Option] = field(default_factory=dict)
     renames: Mapping[str, str] = field(default_factory=dict)
     has_groups: bool = False
     is_known: bool = True
+    has_table: bool = False
     is_final: bool = True
     file: str = ""
 
@@ -38,7 +40,7 @@ class RunChoices:
         options = {role: option for role in ("class", "owner", "group") if (option := _option(params, role))}
         has_groups = bool("group" in options or params.get("groups") or _columns(params, "group"))
         is_numbered = params.get("header", True) and any(map(str.isdecimal, _columns(params, "class").values()))
-        return cls(options, params.get("classes") or {}, has_groups, not is_numbered)
+        return cls(options, params.get("classes") or {}, has_groups, not is_numbered, "file" in params)
 
 
 def _columns(params: Mapping[str, Any], role: str) -> dict[str, str]:

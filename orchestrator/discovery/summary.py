@@ -84,7 +84,7 @@ def _found(trial: Trial) -> Iterator[str]:
         else trial.note
     )
     yield f"{counted(len(sizes), 'owner')}: {listed(sizes, MOST_OWNERS)}; {source}"
-    yield from _respelled(trial.owners)
+    yield from () if trial.has_simulated_owners or len(sizes) < 2 else _respelled(trial.owners)
     if trial.owners.held_out:
         yield f"only tested on: {listed(list(trial.owners.held_out))}"
     yield from origins.domains()
@@ -97,7 +97,7 @@ def _found(trial: Trial) -> Iterator[str]:
 
 def _respelled(owners: Owners) -> list[str]:
     """A line on the owners whose names in the data have letters that a run's names cannot have."""
-    names = {name: owner.images.clients[0] for name, owner in owners.clients.items() if owner.images.clients}
+    names = {name: (owner.images.clients or owner.images.domains)[0] for name, owner in owners.clients.items()}
     pairs = [f"{name} is {own}" for name, own in names.items() if not own.isascii()]
     return [f"owners get names in ASCII: {listed(pairs, MOST_OWNERS)}"] if pairs else []
 

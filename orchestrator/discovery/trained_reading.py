@@ -45,7 +45,7 @@ class TrainedReading:
         self._options = {role: option for role, option in trained.options.items() if not _is_named(role, choices)}
         self._renames = {old: new for old, new in trained.renames.items() if new in known}
         self._trained, self._known, self._old_and_new = trained, known, (*known, *self._renames)
-        self._warnings: list[str] = []
+        self._offers: dict[str, str] = {}
         self.added = Option()
 
     @remembering_files()
@@ -65,7 +65,9 @@ class TrainedReading:
         found = self._renamed(found)
         how = f"in {self._trained.file}" if self._trained.file else "for training"
         added = [f"read as {how}, with {self.added}"] if str(self.added) else []
-        return replace(found, notes=(*added, *found.notes, *self._warnings, *self._not_on_record(found)))
+        warnings = [f"warning: {offer}; {advice}" for offer, advice in self._offers.items()]
+        notes = (*added, *found.notes, *warnings, *self._not_on_record(found))
+        return replace(found, notes=notes, offers=tuple(self._offers))
 
     def _not_on_record(self, found: Labelled) -> Iterator[str]:
         """Lines on choices of the run that cannot be named."""
@@ -111,6 +113,8 @@ class TrainedReading:
             return False
         if role != "class":
             return _labels(other) == _labels(found)
+        if 2 * sum(map(bool, other.labels)) < sum(map(bool, found.labels)):  # it may not be filled in yet
+            return False
         have_flags = all("label_columns" in own.data.params for own in (found, other))
         fits = other.images.objective == self._objective and bool(model_names(other.images.classes, self._old_and_new))
         return fits and not (have_flags and found.images.objective == self._objective)
@@ -125,13 +129,14 @@ class TrainedReading:
 
     def _has_same_codes(self, found: Labelled) -> bool:
         """Numbers only mean the same in the same field, and if the run has had all of them."""
-        is_same_field = RunChoices.of(found.data.params).options.get("class") == self._trained.options.get("class")
+        now, then = RunChoices.of(found.data.params), self._trained
+        is_same_field = (now.has_table, now.options.get("class")) == (then.has_table, then.options.get("class"))
         expected = {*self._known, *self._trained.renames, *self._choices.classes.values()}
         codes = list(filter(CODE.fullmatch, found.images.classes))
         return is_same_field and len(model_names(codes, list(expected))) == len(codes)
 
     def _warn(self, option: Option, advice: str) -> None:
-        self._warnings.append(f"warning: {self._trained.had(option)}; {advice}")
+        self._offers[self._trained.had(option)] = advice
 
     def _renamed(self, found: Labelled) -> Labelled:
         """The images with the run's names for classes, unless their present names may mean something else."""

@@ -6,6 +6,7 @@ from pathlib import Path
 import pytest
 
 import quorate
+from quorate.orchestrator.discovery.labelled import model_names
 from quorate.orchestrator.discovery.reading import Choices
 from quorate.orchestrator.discovery.run_choices import RunChoices
 from quorate.orchestrator.discovery.trained_reading import TrainedReading
@@ -15,7 +16,7 @@ from quorate.orchestrator.storage.model_lookup import Wanted
 from quorate.orchestrator.use.adapting.adaptation import adapt
 from quorate.orchestrator.use.labelled_for_model import labelled_for
 from quorate.orchestrator.use.open_model import open_model
-from quorate.schemas.errors import DataError
+from quorate.schemas.errors import ConfigError, DataError
 from tests.support import toys
 from tests.support.api_experiments import TOY
 from tests.support.layouts import photos, table
@@ -240,7 +241,7 @@ def test_a_kept_label_with_its_old_name_is_no_correction(model):
 def test_numbers_are_renamed_only_if_the_column_and_its_codes_are_the_same(column, codes, classes):
     photos("new/{c}_{i}.png", c=codes)
     table("new/t.csv", f"file,{column}", "{c}_{i}.png,{c}", c=codes)
-    images, _ = read("new", {"columns": {"label": "dx"}, "classes": {"0": "cat", "1": "dog"}})
+    images, _ = read("new", {"file": "old.csv", "columns": {"label": "dx"}, "classes": {"0": "cat", "1": "dog"}})
     assert images.classes == tuple(classes.split())
 
 
@@ -271,3 +272,31 @@ def test_at_a_site_the_choices_are_those_of_its_file(tmp_path):
     paint(Path("new"), domains=("noisy",), per_class=4)
     done = command("evaluate", str(folder), "new", "--data", "north/site.yaml", "--plugin", TOY)
     assert "read as in north/site.yaml, with --rename green=blue" in done.output and "lacks" not in done.output
+
+
+def test_the_numbers_of_folders_are_not_those_of_a_table():
+    photos("new/{c}_{i}.png", c="01")
+    table("new/t.csv", "file,label", "{c}_{i}.png,{c}", c="01")
+    assert read("new", {"classes": {"0": "cat", "1": "dog"}})[0].classes == ("0", "1")
+
+
+def test_a_column_that_is_hardly_filled_in_does_not_replace_a_full_one():
+    photos("new/{c}{i}.png", i=range(10))
+    table("new/t.csv", "file,label,final", *(f"{{c}}{i}.png,{{c}},{'{c}' * (i < 3)}" for i in range(10)))
+    assert counts(read("new", {"columns": {"label": "final"}})[0]) == {"cat": 10, "dog": 10}
+
+
+def test_a_refusal_names_the_options_that_were_not_taken_over(model):
+    with pytest.raises(ConfigError, match=r"knows none of the classes.*roles=.*the run had rename=.'0': 'amber'"):
+        quorate.evaluate(model, listed("new", "noisy"), columns={"label": "label"})
+
+
+def test_the_next_step_of_adapt_keeps_what_decides_the_scores(model):
+    paint(Path("new"), domains=("flat", "noisy"), per_class=4)
+    choices = Choices(layout=("*/{class}/*",), exclude=("*_heat.png",), roles={"owner": ("folder1",)})
+    with open_model(Wanted(str(model.folder), plugins=[TOY])) as opened:
+        assert adapt(opened, Path("new"), choices).options == "--layout '*/{class}/*' --exclude '*_heat.png'"
+
+
+def test_a_number_matches_with_and_without_its_decimal():
+    assert model_names(["0.0", "1", "2.5"], ["0", "1.0", "2"]) == {"0.0": "0", "1": "1.0"}

@@ -316,8 +316,9 @@ def test_an_exact_name_is_an_exception_from_a_pattern() -> None:
     assert _counts(_with("--rename no_tumor=no_tumor --rename *_tumor=tumor")) == {"no_tumor": 20, "tumor": 40}
 
 
-def test_owners_in_another_script_are_shown_with_both_names() -> None:
+@pytest.mark.parametrize("options", ["", "--role owner=folder1"])
+def test_owners_in_another_script_are_shown_with_both_names(options: str) -> None:
     photos("data/{o}/{c}/{i}.png", o=["北京", "上海"])
-    result = _with("--role owner=folder1")
+    result = _with(options)
     for name, owner in result.owners.clients.items():
         assert f"{name} is {owner.images.paths[0].parts[-3]}" in result.said

@@ -35,7 +35,7 @@ MOST_IMAGES = 10_000
 class Adapted:
     """model: the new one. parent: the original one. notes: lines for the user.
 
-    options: those that read the classes, owners and groups of further such images.
+    options: those that read the classes and groups of further such images.
     """
 
     model: Opened
@@ -78,8 +78,18 @@ def adapt(parent: Opened, source: Path, choices: Choices, on_stage: Callable[[st
     left_out = (f"left out: {reason}" for reason in labelled.unreadable)
     warnings = _warnings(step, classes, [classes[place] for place in found.tolist()])
     notes = (*parent.notes_on_choice, *labelled.notes, *left_out, *warnings)
-    options = added.then(Option(columns=choices.columns, classes=choices.classes, roles=choices.roles))
-    return Adapted(_with_step(parent, step, tensors), parent, notes, str(options))
+    return Adapted(_with_step(parent, step, tensors), parent, notes, str(_for_other_images(choices, added)))
+
+
+def _for_other_images(choices: Choices, added: Option) -> Option:
+    """The options that decide the scores. Other images need no owners and no split."""
+    own = added.added_to(choices)
+    columns = {role: name for role, name in own.columns.items() if role not in ("client", "domain", "split")}
+    roles = {role: names for role, names in own.roles.items() if role in ("class", "group", "skip")}
+    classes = {**added.classes, **choices.classes}
+    return Option(
+        layout=own.layout, columns=columns, classes=classes, encoding=own.encoding, exclude=own.exclude, roles=roles
+    )
 
 
 def _check_model(model: Classifier) -> None:
@@ -115,7 +125,7 @@ def _classes(labelled: Labelled, known: tuple[str, ...]) -> tuple[tuple[str, ...
     if not names:
         raise DataError(
             f"the model knows none of the classes of these images: {listed(sorted(set(found)), 5)}",
-            hint=f"add images of a class that it has, or use --rename; it has {listed(known, 5)}",
+            hint=labelled.with_offers(f"add images of a class that it has, or use --rename; it has {listed(known, 5)}"),
         )
     classes = (*known, *sorted(set(found) - names.keys()))
     return classes, [classes.index(names.get(label, label)) for label in found]

@@ -76,10 +76,9 @@ def _fitting(model: Classifier, labelled: Labelled) -> Classifier:
             raise ConfigError(f"run {facts.run} was trained on captions", hint="it needs images of two or more classes")
         return model.among(images.classes)
     if not model_names(images.classes, facts.classes):
-        raise ConfigError(
-            f"run {facts.run} knows none of the classes of these images: {listed(images.classes, 5)}",
-            hint=f"it has {listed(facts.classes, 5)}; use --rename, or say where they are with --layout or --column",
-        )
+        message = f"run {facts.run} knows none of the classes of these images: {listed(images.classes, 5)}"
+        hint = f"it has {listed(facts.classes, 5)}; use --rename OLD=NEW or choose others with --role class=FIELD"
+        raise ConfigError(message, hint=labelled.with_offers(hint))
     return model
 
 
