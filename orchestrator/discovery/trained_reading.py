@@ -124,8 +124,10 @@ class TrainedReading:
         if other.images.objective == "multi_label" != self._objective:
             return False
         labels = _labels(other)
+        if is_own:
+            return labels != _labels(found)
         differs = any(labels.get(path, own) != own for path, own in _labels(found).items())
-        return differs and (is_own or bool(model_names(other.images.classes, self._old_and_new)))
+        return differs and bool(model_names(other.images.classes, self._old_and_new))
 
     def _has_same_codes(self, found: Labelled) -> bool:
         """Numbers only mean the same in the same field, and if the run has had all of them."""

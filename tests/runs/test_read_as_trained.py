@@ -283,7 +283,8 @@ def test_the_numbers_of_folders_are_not_those_of_a_table():
 def test_a_column_that_is_hardly_filled_in_does_not_replace_a_full_one():
     photos("new/{c}{i}.png", i=range(10))
     table("new/t.csv", "file,label,final", *(f"{{c}}{i}.png,{{c}},{'{c}' * (i < 3)}" for i in range(10)))
-    assert counts(read("new", {"columns": {"label": "final"}})[0]) == {"cat": 10, "dog": 10}
+    images, said = read("new", {"columns": {"label": "final"}})
+    assert counts(images) == {"cat": 10, "dog": 10} and "warning: the run had --role class=final" in said
 
 
 def test_a_refusal_names_the_options_that_were_not_taken_over(model):
@@ -296,6 +297,7 @@ def test_the_next_step_of_adapt_keeps_what_decides_the_scores(model):
     choices = Choices(layout=("*/{class}/*",), exclude=("*_heat.png",), roles={"owner": ("folder1",)})
     with open_model(Wanted(str(model.folder), plugins=[TOY])) as opened:
         assert adapt(opened, Path("new"), choices).options == "--layout '*/{class}/*' --exclude '*_heat.png'"
+        assert adapt(opened, Path("new"), Choices(roles={"owner": ()})).options == "--role owner="
 
 
 def test_a_number_matches_with_and_without_its_decimal():
