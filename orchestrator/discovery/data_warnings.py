@@ -44,7 +44,12 @@ def _missing_values(images: Images) -> Iterator[str]:
     }
     for kind, found in names.items():
         for name in sorted(found & MAYBE_MISSING):
-            yield f"the {kind} {name!r} may stand for a missing value (if so, fill it in or leave these images out)"
+            yield missing_value_warning(kind, name)
+
+
+def missing_value_warning(kind: str, name: str) -> str:
+    """The warning for a name such as `NA`. kind: what it is the name of, for example `class`."""
+    return f"the {kind} {name!r} may stand for a missing value (if so, fill it in or leave these images out)"
 
 
 def _never_trained(owners: Owners) -> Iterator[str]:

@@ -9,6 +9,7 @@ from pathlib import Path
 import numpy as np
 
 from quorate.infra.formats.yaml_files import read_mapping
+from quorate.orchestrator.discovery.data_warnings import missing_value_warning
 from quorate.orchestrator.discovery.decision import Decision, DoubtfulReading, decide
 from quorate.orchestrator.discovery.files import Files
 from quorate.orchestrator.discovery.groups import named_rules
@@ -29,6 +30,7 @@ from quorate.workers.data._opened_once import remembering_files
 from quorate.workers.data.file_tree import left_out
 from quorate.workers.data.group_split import units_of
 from quorate.workers.data.image_copies import with_copies
+from quorate.workers.data.image_tables import MAYBE_MISSING
 from quorate.workers.data.images import NO_DOMAIN, Images, Indices, ListedImage, build_images, why_unreadable
 from quorate.workers.data.owners import Owner, Owners, read_images
 from quorate.workers.data.patients import with_patients
@@ -98,10 +100,12 @@ def read_labelled(
     if images.objective == "captions":
         raise DataError(f"the images of {source} have captions", hint="this command needs images with classes")
     left = [note for note in images.notes if note.startswith("left out") and "(not images)" not in note]
+    missing = sorted(possibly_missing(images.classes, known))
+    gaps = [f"warning: {missing_value_warning('class', name)}" for name in missing]
     return replace(
         found,
         images=with_copies(images, cache),
-        notes=(*origins(images, found.data), *found.notes, *left, *images.warnings),
+        notes=(*origins(images, found.data), *found.notes, *left, *gaps, *images.warnings),
         unreadable=tuple(map(why_unreadable, images.skipped)),
     )
 
@@ -117,6 +121,12 @@ def model_names(names: Iterable[str], known: Sequence[str]) -> dict[str, str]:
     pairs = whole_numbers({*names, *known}).items()
     whole = {name: other for pair in pairs for name, other in (pair, pair[::-1]) if name in names and other in known}
     return whole | {name: match for name, match in found.items() if match}
+
+
+def possibly_missing(classes: Sequence[str], known: Sequence[str]) -> set[str]:
+    """The classes such as `NA` that may stand for a missing value, unless a model knows them."""
+    names = MAYBE_MISSING.intersection(classes)
+    return names - model_names(names, known).keys()
 
 
 def _refusal(question: Question) -> DataError:

@@ -10,11 +10,12 @@ from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
-from quorate.orchestrator.discovery.labelled import Labelled, model_names, read_labelled
+from quorate.orchestrator.discovery.labelled import Labelled, model_names, possibly_missing, read_labelled
 from quorate.orchestrator.discovery.options import Option
 from quorate.orchestrator.discovery.reading import COLUMN_OF, Choices
 from quorate.orchestrator.discovery.run_choices import RunChoices
 from quorate.orchestrator.discovery.true_labels import ReadTable, tables_of
+from quorate.orchestrator.formatting import counted
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.objective import Objective
 from quorate.workers.data._opened_once import remembering_files
@@ -100,6 +101,9 @@ class TrainedReading:
             if is_own or role == "group":
                 self._warn(option, f"that does not fit these images: {e.message}")
             return found
+        if is_own and role == "class" and 2 * self._filled(other) < self._filled(found):
+            self._warn(option, f"it is not taken over, because it labels only {counted(self._filled(other), 'image')}")
+            return found
         if is_own and self._can_replace(found, other, role):
             self.added = self.added.then(option)
             return other
@@ -107,14 +111,17 @@ class TrainedReading:
             self._warn(option, "if that field means the same here, add this option")
         return found
 
+    def _filled(self, found: Labelled) -> int:
+        """How many images have a label other than a word for a missing value."""
+        missing = possibly_missing(found.images.classes, self._old_and_new)
+        return sum(not missing.issuperset(labels) for labels in found.labels)
+
     def _can_replace(self, found: Labelled, other: Labelled, role: str) -> bool:
         """Whether a reading with another column is safe to take. A further column of 0 and 1 may be a new class."""
         if not self._trained.is_final or other.data.params.get("file") != found.data.params.get("file"):
             return False
         if role != "class":
             return _labels(other) == _labels(found)
-        if 2 * sum(map(bool, other.labels)) < sum(map(bool, found.labels)):  # it may not be filled in yet
-            return False
         have_flags = all("label_columns" in own.data.params for own in (found, other))
         fits = other.images.objective == self._objective and bool(model_names(other.images.classes, self._old_and_new))
         return fits and not (have_flags and found.images.objective == self._objective)
@@ -124,10 +131,8 @@ class TrainedReading:
         if other.images.objective == "multi_label" != self._objective:
             return False
         labels = _labels(other)
-        if is_own:
-            return labels != _labels(found)
         differs = any(labels.get(path, own) != own for path, own in _labels(found).items())
-        return differs and bool(model_names(other.images.classes, self._old_and_new))
+        return differs and (is_own or bool(model_names(other.images.classes, self._old_and_new)))
 
     def _has_same_codes(self, found: Labelled) -> bool:
         """Numbers only mean the same in the same field, and if the run has had all of them."""

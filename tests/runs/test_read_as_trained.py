@@ -280,11 +280,26 @@ def test_the_numbers_of_folders_are_not_those_of_a_table():
     assert read("new", {"classes": {"0": "cat", "1": "dog"}})[0].classes == ("0", "1")
 
 
-def test_a_column_that_is_hardly_filled_in_does_not_replace_a_full_one():
+@pytest.mark.parametrize("gap", ["", "NA", "?"])
+def test_a_column_that_is_hardly_filled_in_does_not_replace_a_full_one(gap):
     photos("new/{c}{i}.png", i=range(10))
-    table("new/t.csv", "file,label,final", *(f"{{c}}{i}.png,{{c}},{'{c}' * (i < 3)}" for i in range(10)))
+    table("new/t.csv", "file,label,final", *(f"{{c}}{i}.png,{{c}},{'{c}' if i < 3 else gap}" for i in range(10)))
     images, said = read("new", {"columns": {"label": "final"}})
-    assert counts(images) == {"cat": 10, "dog": 10} and "warning: the run had --role class=final" in said
+    assert counts(images) == {"cat": 10, "dog": 10}
+    assert "warning: the run had --role class=final; it is not taken over, because it labels only 6 images" in said
+
+
+@pytest.mark.parametrize("known", [("cat", "dog"), ("cat", "dog", "none")])
+def test_a_word_for_a_missing_value_is_doubted_unless_the_model_has_that_class(known):
+    photos("new/{c}{i}.png", i=range(10))
+    table("new/t.csv", "file,label", *(f"{{c}}{i}.png,{'{c}' if i < 7 else 'None'}" for i in range(10)))
+    assert ("'None' may stand for a missing value" in read("new", {}, known)[1]) == ("none" not in known)
+
+
+def test_a_column_that_is_switched_off_does_not_make_the_next_step_need_a_table(model):
+    with open_model(Wanted(str(model.folder), plugins=[TOY])) as opened:
+        options = adapt(opened, listed("new", "noisy"), Choices(columns={"client": None})).options
+    assert "--role owner=" in options and "--column" not in options
 
 
 def test_a_refusal_names_the_options_that_were_not_taken_over(model):

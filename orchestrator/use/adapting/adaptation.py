@@ -84,10 +84,11 @@ def adapt(parent: Opened, source: Path, choices: Choices, on_stage: Callable[[st
 def _for_other_images(choices: Choices, added: Option) -> Option:
     """The options that decide the scores. Other images need no owners and no split, but may need them switched off."""
     own = added.added_to(choices)
-    columns = {
-        role: name for role, name in own.columns.items() if not name or role not in ("client", "domain", "split")
-    }
+    unscored = {"client": "owner", "domain": "domain", "split": "split"}
+    columns = {role: name for role, name in own.columns.items() if role not in unscored}
     roles = {role: names for role, names in own.roles.items() if not names or role in ("class", "group", "skip")}
+    # Unlike --column, --role also fits images without a table.
+    roles |= {unscored[role]: () for role, name in own.columns.items() if role in unscored and not name}
     classes = {**added.classes, **choices.classes}
     return Option(
         layout=own.layout, columns=columns, classes=classes, encoding=own.encoding, exclude=own.exclude, roles=roles
