@@ -1,6 +1,7 @@
 """Reads the labelled images that a command names: a folder, a table, an experiment or a site's file."""
 
 import os
+import re
 import shlex
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
@@ -40,6 +41,9 @@ from quorate.workers.execution.site import read_site
 
 MISREADINGS = ("drops", "copies", "storage", "stray", "measurements", "spelling")
 """The doubts of `init` that also matter if nothing is trained."""
+
+NO_FINDING = re.compile(r"no[ _-]?findings?|none|normal|healthy", re.IGNORECASE)
+"""What a table with several labels per image says for an image that has none."""
 
 
 @dataclass(frozen=True)
@@ -100,7 +104,7 @@ def read_labelled(
     if images.objective == "captions":
         raise DataError(f"the images of {source} have captions", hint="this command needs images with classes")
     left = [note for note in images.notes if note.startswith("left out") and "(not images)" not in note]
-    missing = sorted(possibly_missing(images.classes, known))
+    missing = sorted(possibly_missing(images, known))
     gaps = [f"warning: {missing_value_warning('class', name)}" for name in missing]
     return replace(
         found,
@@ -123,9 +127,11 @@ def model_names(names: Iterable[str], known: Sequence[str]) -> dict[str, str]:
     return whole | {name: match for name, match in found.items() if match}
 
 
-def possibly_missing(classes: Sequence[str], known: Sequence[str]) -> set[str]:
+def possibly_missing(images: Images, known: Sequence[str]) -> set[str]:
     """The classes such as `NA` that may stand for a missing value, unless a model knows them."""
-    names = MAYBE_MISSING.intersection(classes)
+    names = MAYBE_MISSING.intersection(images.classes)
+    if images.objective == "multi_label":
+        names = {name for name in names if not NO_FINDING.fullmatch(name)}
     return names - model_names(names, known).keys()
 
 

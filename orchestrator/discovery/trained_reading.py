@@ -15,7 +15,6 @@ from quorate.orchestrator.discovery.options import Option
 from quorate.orchestrator.discovery.reading import COLUMN_OF, Choices
 from quorate.orchestrator.discovery.run_choices import RunChoices
 from quorate.orchestrator.discovery.true_labels import ReadTable, tables_of
-from quorate.orchestrator.formatting import counted
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.objective import Objective
 from quorate.workers.data._opened_once import remembering_files
@@ -102,7 +101,7 @@ class TrainedReading:
                 self._warn(option, f"that does not fit these images: {e.message}")
             return found
         if is_own and role == "class" and 2 * self._filled(other) < self._filled(found):
-            self._warn(option, f"it is not taken over, because it labels only {counted(self._filled(other), 'image')}")
+            self._warn(option, "that column is not taken over, because most of its values are missing")
             return found
         if is_own and self._can_replace(found, other, role):
             self.added = self.added.then(option)
@@ -113,7 +112,7 @@ class TrainedReading:
 
     def _filled(self, found: Labelled) -> int:
         """How many images have a label other than a word for a missing value."""
-        missing = possibly_missing(found.images.classes, self._old_and_new)
+        missing = possibly_missing(found.images, self._old_and_new)
         return sum(not missing.issuperset(labels) for labels in found.labels)
 
     def _can_replace(self, found: Labelled, other: Labelled, role: str) -> bool:

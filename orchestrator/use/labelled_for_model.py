@@ -1,13 +1,12 @@
 """Reads the labelled images that a model is scored on or adapted to."""
 
-import re
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
 from quorate.infra import settings
-from quorate.orchestrator.discovery.labelled import Labelled, model_names
+from quorate.orchestrator.discovery.labelled import NO_FINDING, Labelled, model_names
 from quorate.orchestrator.discovery.options import Option
 from quorate.orchestrator.discovery.reading import Choices
 from quorate.orchestrator.discovery.run_choices import RunChoices
@@ -22,8 +21,6 @@ from quorate.schemas.events import StartedEvent, facts_of
 from quorate.workers.data.run_split import SiteRecords
 from quorate.workers.execution.site import read_site
 from quorate.workers.governance.site_file import SITE_FILE, site_here
-
-NO_FINDING = re.compile(r"no[ _-]?findings?|none|normal|healthy", re.IGNORECASE)
 
 
 def labelled_for(

@@ -52,11 +52,9 @@ def _here(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
 
 
-def read(source, params, known=("cat", "dog"), **choices):
+def read(source, params, known=("cat", "dog"), objective="single_label", **choices):
     trained, cache = RunChoices.of(params), Path("cache").absolute()
-    reading = TrainedReading(
-        Path(source), Choices(**choices), cache, trained=trained, known=known, objective="single_label"
-    )
+    reading = TrainedReading(Path(source), Choices(**choices), cache, trained=trained, known=known, objective=objective)
     found = reading.read()
     return found.images, "\n".join(found.notes)
 
@@ -286,7 +284,7 @@ def test_a_column_that_is_hardly_filled_in_does_not_replace_a_full_one(gap):
     table("new/t.csv", "file,label,final", *(f"{{c}}{i}.png,{{c}},{'{c}' if i < 3 else gap}" for i in range(10)))
     images, said = read("new", {"columns": {"label": "final"}})
     assert counts(images) == {"cat": 10, "dog": 10}
-    assert "warning: the run had --role class=final; it is not taken over, because it labels only 6 images" in said
+    assert "warning: the run had --role class=final; that column is not taken over, because most of its values" in said
 
 
 @pytest.mark.parametrize("known", [("cat", "dog"), ("cat", "dog", "none")])
@@ -294,6 +292,14 @@ def test_a_word_for_a_missing_value_is_doubted_unless_the_model_has_that_class(k
     photos("new/{c}{i}.png", i=range(10))
     table("new/t.csv", "file,label", *(f"{{c}}{i}.png,{'{c}' if i < 7 else 'None'}" for i in range(10)))
     assert ("'None' may stand for a missing value" in read("new", {}, known)[1]) == ("none" not in known)
+
+
+@pytest.mark.parametrize(("word", "is_taken"), [("None", True), ("none", True), ("NA", False)])
+def test_with_several_labels_none_is_an_answer_and_no_gap(word, is_taken):
+    photos("new/{c}{i}.png", i=range(10))
+    table("new/t.csv", "file,labels,final", *(f"{{c}}{i}.png,{{c}},{'{c}' if i < 3 else word}" for i in range(10)))
+    images, said = read("new", {"columns": {"labels": "final"}}, objective="multi_label")
+    assert (word in images.classes) == is_taken and "may stand for a missing value" not in said
 
 
 def test_a_column_that_is_switched_off_does_not_make_the_next_step_need_a_table(model):
