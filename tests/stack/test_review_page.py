@@ -85,6 +85,16 @@ def test_labels_are_corrected_by_mouse_and_key_and_checked_images_do_not_return(
     assert save_and_train(page) == first | {again[0]: "blue"}
 
 
+def test_a_name_that_is_typed_after_f_answers_for_one_image(page):
+    for folder in list(Path("images").glob("*/green")):
+        folder.rename(folder.with_name("basket"))
+    Path("mine.yaml").write_text(yaml.safe_dump(asked()))
+    first, *_ = open_review(page)
+    page.keyboard.type("fbask\n")
+    answer = "✓ kept" if first.parent.name == "basket" else "✓ changed to basket"
+    expect(page.locator(".card .answer")).to_have_text([answer, "", "", "", "", ""])
+
+
 def test_several_labels_are_switched_on_and_off(page):
     rows = "".join(f"{path},{path.parent.name}|{path.parts[1]}\n" for path in sorted(Path("images").rglob("*.png")))
     Path("given.csv").write_text(f"path,labels\n{rows}")

@@ -104,7 +104,11 @@ const actions = {
     else zoom.showModal();
     move(current);
   },
-  find: () => byId("find").focus(),
+  find() {
+    if (!zoom.open) actions.zoom();
+    byId("find").hidden = false; // otherwise the typed name would count as keys
+    byId("find").focus();
+  },
 };
 const keys = { arrowleft: "back", arrowright: "next", k: "keep", s: "suggest", x: "drop", u: "undo", z: "zoom", f: "find" };
 
