@@ -2,6 +2,7 @@
 
 import os
 import shlex
+from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -100,7 +101,18 @@ def _for_images(images: Path, to: Path | None, choices: "Choices", *, force: boo
     if proposal.confirmation:
         write_confirmation(proposal.confirmation, name, page_beside(target))
     target.write_text(proposal.text, encoding="utf-8")
-    _print(proposal, target, page_beside(target), site=site)
+    _print(_with_unused_corrections(proposal, images), target, page_beside(target), site=site)
+
+
+def _with_unused_corrections(proposal: "Proposal", images: Path) -> "Proposal":
+    from quorate.orchestrator.discovery.labelled import Labelled  # noqa: PLC0415
+    from quorate.orchestrator.use.review.checked import unused_corrections  # noqa: PLC0415
+
+    if not (proposal.confirmation and proposal.owners.classes):
+        return proposal
+    trial = proposal.confirmation.trial
+    warnings = unused_corrections(Labelled(trial.images, trial.data), images)
+    return replace(proposal, found=(*proposal.found, *warnings))
 
 
 def _for_sites(target: Path, backbone: str | None, *, force: bool) -> None:

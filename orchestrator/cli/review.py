@@ -67,6 +67,8 @@ def review(images: Path, to: Path | None, force: bool, pictures: int, backbone: 
         file = _apply(progress.labelled, images, table, saved, choices=choices, backbone=backbone)
         _train(labelled, file, backbone, options["overrides"])
     else:
+        for warning in checked.unused_corrections(progress.labelled, images, table):
+            print_note(warning)
         source = guards.digest_of(labelled)
         doubted = _write_review(name, progress, source, table=table, pictures=pictures, backbone=backbone, force=force)
         _print_next(progress.labelled, images, table, doubted)

@@ -15,6 +15,7 @@ from quorate.orchestrator.discovery.fields import ColumnField, Field, PathField,
 from quorate.orchestrator.discovery.files import Files
 from quorate.orchestrator.discovery.option_hints import with_options
 from quorate.orchestrator.discovery.options import Answer, Option, Question, either
+from quorate.orchestrator.discovery.other_files import with_caveats
 from quorate.orchestrator.discovery.reading import Choices, Reading
 from quorate.orchestrator.discovery.search import readings_of
 from quorate.orchestrator.discovery.tables import tables_among
@@ -139,7 +140,7 @@ def _tried(best: Reading, others: Sequence[Reading], files: Files, cache: Path, 
             folders = folders.changed({}, f"warning: a table is not used: {e}")
             return try_reading(folders, files.choices, cache, is_site=is_site)
         if not (e.hint or files.choices.names_classes):
-            e.hint = either(class_answers(class_candidates(files.fields)))
+            e.hint = either(with_caveats(class_answers(class_candidates(files.fields)), files))
         raise
 
 
@@ -168,7 +169,7 @@ def _cures(doubt: Doubt, decision: Decision) -> Iterator[Answer]:
     elif doubt.kind == "untested" and trial.images.groups and decision.files.choices.roles.get("group"):
         yield Option(roles={"group": ()}), "no groups; or choose a field with more values"
     else:
-        yield from class_answers(_rivals(decision))
+        yield from with_caveats(class_answers(_rivals(decision)), decision.files)
 
 
 def _highest_folder(name: str, paths: Sequence[str]) -> str:

@@ -3,7 +3,7 @@
 import os
 import re
 import shlex
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
@@ -14,14 +14,13 @@ from quorate.orchestrator.discovery.data_warnings import missing_value_warning
 from quorate.orchestrator.discovery.decision import Decision, DoubtfulReading, decide
 from quorate.orchestrator.discovery.files import Files
 from quorate.orchestrator.discovery.groups import named_rules
-from quorate.orchestrator.discovery.options import Question
-from quorate.orchestrator.discovery.origins import origins, unused_tables
+from quorate.orchestrator.discovery.options import Option, Question
+from quorate.orchestrator.discovery.origins import origins, other_files_warnings, unused_tables, unused_tables_nearby
 from quorate.orchestrator.discovery.reading import Choices, Reading
 from quorate.orchestrator.discovery.search import _UNLABELLED, readings_of
 from quorate.orchestrator.discovery.trial import Trial, read_with_groups
 from quorate.orchestrator.discovery.true_labels import check_truth, in_form, tables_of
 from quorate.orchestrator.discovery.twins import signature
-from quorate.orchestrator.experiment.loader import read_experiment
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.experiment import Data, Experiment, SiteData
 from quorate.schemas.names import matching_name, separator_variants
@@ -37,7 +36,6 @@ from quorate.workers.data.owners import Owner, Owners, read_images
 from quorate.workers.data.patients import with_patients
 from quorate.workers.data.table_columns import whole_numbers
 from quorate.workers.data.train_test_split import all_for_testing
-from quorate.workers.execution.site import read_site
 
 MISREADINGS = ("drops", "copies", "storage", "stray", "measurements", "spelling")
 """The doubts of `init` that also matter if nothing is trained."""
@@ -106,10 +104,11 @@ def read_labelled(
     left = [note for note in images.notes if note.startswith("left out") and "(not images)" not in note]
     missing = sorted(possibly_missing(images, known))
     gaps = [f"warning: {missing_value_warning('class', name)}" for name in missing]
+    unused = unused_tables_nearby(found.data) if is_file else []
     return replace(
         found,
         images=with_copies(images, cache),
-        notes=(*origins(images, found.data), *found.notes, *left, *gaps, *images.warnings),
+        notes=(*origins(images, found.data), *unused, *found.notes, *left, *gaps, *images.warnings),
         unreadable=tuple(map(why_unreadable, images.skipped)),
     )
 
@@ -146,6 +145,10 @@ def _refusal(question: Question) -> DataError:
 
 
 def _of_file(file: Path, choices: Choices, cache: Path) -> Labelled:
+    # These load torch, which `init` does not need.
+    from quorate.orchestrator.experiment.loader import read_experiment  # noqa: PLC0415
+    from quorate.workers.execution.site import read_site  # noqa: PLC0415
+
     if choices != Choices():
         raise ConfigError(f"{file.name} says how its images are read", hint="leave out the options that say so too")
     if "method" not in read_mapping(file):
@@ -172,13 +175,23 @@ def _discovered(
     trial = decision.trial
     if _may_be_one_class(trial, known) and (single := _of_one_class(source, choices, known)):
         return single
-    contradictions = list(check_truth(decision, cache, known))
+    contradictions = [*check_truth(decision, cache, known), *other_files_warnings(decision.files, trial.data)]
     unused = unused_tables(decision.files, trial.data)
     for table in tables_of(trial.data)[:1]:
         if objective and (reading := in_form(trial.reading, table, choices, cache, objective, classes=known)):
             trial = _for_testing(reading, choices, cache)
     doubts = [f"warning: {doubt.text}" for doubt in trial.doubts if doubt.kind in MISREADINGS]
-    return Labelled(trial.images, trial.data, notes=(*unused, *trial.reading.notes, *doubts, *contradictions))
+    notes = (*unused, *trial.reading.notes, *_for_review(decision.trial, trial), *doubts, *contradictions)
+    return Labelled(trial.images, trial.data, notes=notes)
+
+
+def _for_review(usual: Trial, for_model: Trial) -> Iterator[str]:
+    """A line if the empty cells of a column count only because the model has several labels."""
+    if usual.images.objective == "single_label" and () in for_model.images.texts:
+        for table in tables_of(for_model.data)[:1]:
+            if table.target is not None:
+                option = Option(columns={"labels": table.sheet.header[table.target]})
+                yield f"to `review` the images without a finding too, choose the classes there only with {option}"
 
 
 def _chosen(source: Path, choices: Choices, cache: Path) -> Decision:

@@ -3,19 +3,23 @@
 import os
 from collections import Counter
 from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
 from quorate.orchestrator.discovery.files import Files
 from quorate.orchestrator.discovery.layout_roles import field_in
+from quorate.orchestrator.discovery.other_files import tables_of_other_files
 from quorate.orchestrator.discovery.sheets import shape
 from quorate.orchestrator.discovery.split_lists import unused_lists
 from quorate.orchestrator.discovery.tables import TABLE_NAME, without_side_files
 from quorate.orchestrator.discovery.true_labels import tables_of
 from quorate.orchestrator.formatting import counted, listed, path_text
+from quorate.schemas.errors import DataError
 from quorate.schemas.experiment import Data
 from quorate.workers.data._dicom_files import tags_of
 from quorate.workers.data._group_rules import Rule, TableRule, as_tuple, parse_rule
+from quorate.workers.data.file_tree import folder_entries
 from quorate.workers.data.image_tables import table_files
 from quorate.workers.data.images import NO_DOMAIN, Images
 from quorate.workers.data.joined_tables import Join
@@ -163,22 +167,51 @@ def unused_tables(files: Files, data: Data) -> list[str]:
         *(field.table for field in files.columns if field.column and field.table.is_file()),
         *(own.sheet.file for family in files.families for own, _ in family.members if len(own.whole.rows) > 5),
     }
+    used = _used_tables(data)
+    return _unused(found, used) + unused_lists(tree, used)
+
+
+def unused_tables_nearby(data: Data) -> list[str]:
+    """The same for an experiment or a site. It looks only into the root and beside the tables that are read."""
+    if data.name not in ("csv", "folder"):
+        return []
+    used, found = _used_tables(data), set[Path]()
+    roots = [Path(str(root))] if (root := data.params.get("root")) else []
+    for folder in {*roots, *(table.parent for table in used)}:
+        with suppress(DataError):
+            found |= {Path(entry) for entry in folder_entries(folder) if TABLE_NAME.fullmatch(entry.name)}
+    return _unused({file for file in found if file.suffix.lower() != ".txt" and file.name[0] not in ".~"}, used)
+
+
+def other_files_warnings(files: Files, data: Data) -> list[str]:
+    """A warning if a table that is used lists other files. Without a root, its own files are read."""
+    if data.name == "huggingface" or "root" not in data.params or not (used := set(map(_short, _used_tables(data)))):
+        return []
+    texts = [text for table, text in tables_of_other_files(files.columns, files).items() if _short(table) in used]
+    return [f"warning: {text}; use it only if these images are versions of them" for text in texts[:1]]
+
+
+def _used_tables(data: Data) -> set[Path]:
     params: dict[str, Any] = dict(data.params)
-    used = set(table_files(params["file"], params.get("skip_tables", ()))) if data.name == "csv" else set()
-    root = params.get("root") or next(iter(used), tree.root / "table").parent
-    patterns = [rule["table"] for rule in params.get("groups", ()) if isinstance(rule, dict) and "table" in rule]
+    used = set(table_files(Path(params["file"]), params.get("skip_tables", ()))) if data.name == "csv" else set()
+    root = Path(params.get("root") or next(iter(used), Path()).parent)
+    rules = as_tuple(params.get("groups") or ())
+    patterns = [rule["table"] for rule in rules if isinstance(rule, dict) and "table" in rule]
     for pattern in filter(None, (*patterns, params.get("split_lists"))):
         used |= set(matching_files(root / pattern, reads_json=True))
     for pattern, join in params.get("tables", {}).items():
         used |= set(Join.model_validate(join).files(root, pattern))
+    return used
+
+
+def _unused(found: set[Path], used: set[Path]) -> list[str]:
     alike: dict[str, list[str]] = {}
     for name in sorted(set(map(_short, found)) - set(map(_short, used))):
         alike.setdefault(shape(name), []).append(name)
     names = [
         ", ".join(own) if len(own) <= FEW_ALIKE else f"{own[0]} and {len(own) - 1:,} like it" for own in alike.values()
     ]
-    lines = [f"tables that were not used: {listed(names, MOST_OWNERS)}"] if names else []
-    return lines + unused_lists(tree, used)
+    return [f"tables that were not used: {listed(names, MOST_OWNERS)}"] if names else []
 
 
 def _rule_text(rule: Rule) -> str:

@@ -20,6 +20,7 @@ from quorate.orchestrator.discovery.fields import (
     class_candidates,
 )
 from quorate.orchestrator.discovery.options import Option, either
+from quorate.orchestrator.discovery.other_files import with_caveats
 from quorate.orchestrator.discovery.sheets import shape
 from quorate.orchestrator.discovery.tables import NOT_LABELS
 from quorate.orchestrator.formatting import counted
@@ -132,7 +133,7 @@ def _unused_labels(decision: Decision) -> Iterator[str]:
         titles |= {own.title for own in of_all_parts if own.counts.total() >= MANY * len(images)}
         titles = set(filterfalse(NOT_LABELS.search, titles))
         columns = [own for own in columns if own.title in titles and not _repeats_classes(own, decision)]
-        if answers := class_answers(columns):
+        if answers := with_caveats(class_answers(columns), files):
             yield f"the classes come from the paths, but a table may have them; if so, add {either(answers)}"
 
 
@@ -190,7 +191,8 @@ def _words_beside_flags(decision: Decision) -> Iterator[str]:
     columns = [
         own for own in class_candidates(files.fields) if isinstance(own, ColumnField) and not are_marks(own.counts)
     ]
-    if answers := class_answers([own for own in columns if not any(map(DIGIT.search, own.counts))]):
+    columns = [own for own in columns if not any(map(DIGIT.search, own.counts))]
+    if answers := with_caveats(class_answers(columns), files):
         yield f"the columns with 0 and 1 are taken as labels; if another has the classes, add {either(answers)}"
 
 

@@ -21,6 +21,7 @@ from quorate.orchestrator.discovery.layout_roles import commonest_layout
 from quorate.orchestrator.discovery.levels import Level
 from quorate.orchestrator.discovery.masks import masks_among
 from quorate.orchestrator.discovery.options import Answer, Option, Question
+from quorate.orchestrator.discovery.other_files import with_caveats
 from quorate.orchestrator.discovery.reading import Choices, Reading
 from quorate.orchestrator.discovery.renames import with_renames
 from quorate.orchestrator.discovery.roles import Roles
@@ -206,7 +207,8 @@ def _without_classes(files: Files) -> DataError:
         return DataError(f"the layout has no {{class}}, and {tree.root} has no table of labels", hint=LAYOUT_HINT)
     candidates = [field for field in class_candidates(files.fields) if not _names_groups(field, tree)]
     if words := [own for own in candidates if isinstance(own, ColumnField) or not any(map(DIGIT.search, own.counts))]:
-        return Question(f"{tree.root}: which field has the classes?", [*class_answers(words), *_as_layout(words[0])])
+        answers = with_caveats(class_answers(words), files)
+        return Question(f"{tree.root}: which field has the classes?", [*answers, *_as_layout(words[0])])
     if other := next(iter(files.joined.problems), None) or other_source(tree.root / path for path in tree.others):
         return DataError(f"no classes were found, and {other.message}", hint=other.hint)
     folders = {(tree.root / path).parent for path in tree.images}

@@ -11,7 +11,13 @@ from quorate.orchestrator.discovery.data_warnings import reading_warnings
 from quorate.orchestrator.discovery.decision import FEW_NAMES, Decision
 from quorate.orchestrator.discovery.leak_checks import _groups
 from quorate.orchestrator.discovery.option_hints import with_options
-from quorate.orchestrator.discovery.origins import MOST_OWNERS, Origins, class_counts, unused_tables
+from quorate.orchestrator.discovery.origins import (
+    MOST_OWNERS,
+    Origins,
+    class_counts,
+    other_files_warnings,
+    unused_tables,
+)
 from quorate.orchestrator.discovery.reading import Reading
 from quorate.orchestrator.discovery.role_advice import role_advice
 from quorate.orchestrator.discovery.table_rows import images_of
@@ -40,6 +46,7 @@ def reading_lines(decision: Decision, more_warnings: Iterable[str] = ()) -> tupl
     is_said = any(doubt.kind == "copies" and doubt.is_grave for doubt in trial.doubts)
     copies = () if is_said else copy_warnings(trial.images, decision.files.tree.root)
     warnings = [f"warning: {text}" for text in (*role_advice(decision), *copies, *more_warnings)]
+    warnings += other_files_warnings(decision.files, trial.data)
     unused = [*_without_a_row(decision), *unused_tables(decision.files, trial.data)]
     lines, root = _shown([*_found(trial), *unused, *_warnings(trial), *warnings]), decision.files.tree.root
     return tuple(line.replace(f" {root}{os.sep}", f" {root.name}{os.sep}") for line in lines)

@@ -10,7 +10,7 @@ from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
-from quorate.orchestrator.discovery.labelled import Labelled, model_names, possibly_missing, read_labelled
+from quorate.orchestrator.discovery.labelled import NO_FINDING, Labelled, model_names, possibly_missing, read_labelled
 from quorate.orchestrator.discovery.options import Option
 from quorate.orchestrator.discovery.reading import COLUMN_OF, Choices
 from quorate.orchestrator.discovery.run_choices import RunChoices
@@ -100,7 +100,7 @@ class TrainedReading:
             if is_own or role == "group":
                 self._warn(option, f"that does not fit these images: {e.message}")
             return found
-        if is_own and role == "class" and 2 * self._filled(other) < self._filled(found):
+        if is_own and role == "class" and self._is_mostly_missing(found, other):
             self._warn(option, "that column is not taken over, because most of its values are missing")
             return found
         if is_own and self._can_replace(found, other, role):
@@ -110,10 +110,20 @@ class TrainedReading:
             self._warn(option, "if that field means the same here, add this option")
         return found
 
-    def _filled(self, found: Labelled) -> int:
-        """How many images have a label other than a word for a missing value."""
+    def _is_mostly_missing(self, found: Labelled, other: Labelled) -> bool:
+        """Whether the other column answers for less than half as many images.
+
+        With several labels, an empty cell may be an answer or a gap, so the filled ones must also match half of the
+        findings.
+        """
+        usual, own = self._answers(found), self._answers(other)
+        findings = sum(not all(map(NO_FINDING.fullmatch, labels)) for labels in usual)
+        return 2 * len(own) < sum(map(bool, usual)) or 2 * sum(map(bool, own)) < findings
+
+    def _answers(self, found: Labelled) -> list[tuple[str, ...]]:
+        """The labels of the images, except where they are only a word for a missing value."""
         missing = possibly_missing(found.images, self._old_and_new)
-        return sum(not missing.issuperset(labels) for labels in found.labels)
+        return [labels for labels in found.labels if not (labels and missing.issuperset(labels))]
 
     def _can_replace(self, found: Labelled, other: Labelled, role: str) -> bool:
         """Whether a reading with another column is safe to take. A further column of 0 and 1 may be a new class."""

@@ -302,6 +302,16 @@ def test_with_several_labels_none_is_an_answer_and_no_gap(word, is_taken):
     assert (word in images.classes) == is_taken and "may stand for a missing value" not in said
 
 
+@pytest.mark.parametrize("none", ["", "None", "No Finding"])
+def test_empty_cells_are_no_gaps_if_the_other_column_has_few_findings_too(none):
+    photos("new/{c}{i}.png", i=range(10))
+    rows = (f"{{c}}{i}.png,{'{c}' if i < 2 else none},{'{c}' if i < 3 else ''}" for i in range(10))
+    table("new/t.csv", "file,labels,final", *rows)
+    images, said = read("new/t.csv", {"columns": {"labels": "final"}}, objective="multi_label")
+    assert counts(images) == {"cat": 3, "dog": 3} and len(images) == 20
+    assert "choose the classes there only with --column labels=final" in said
+
+
 def test_a_column_that_is_switched_off_does_not_make_the_next_step_need_a_table(model):
     with open_model(Wanted(str(model.folder), plugins=[TOY])) as opened:
         options = adapt(opened, listed("new", "noisy"), Choices(columns={"client": None})).options

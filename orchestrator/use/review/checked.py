@@ -94,12 +94,16 @@ def progress_of(labelled: Labelled, table: Path | None) -> Progress:
     return Progress(labelled, checked, left_out)
 
 
-def unused_corrections(labelled: Labelled, source: Path) -> Iterator[str]:
-    """A warning for each review, here or beside the source, in which a person has given these images other labels."""
+def unused_corrections(labelled: Labelled, source: Path, own_table: Path | None = None) -> Iterator[str]:
+    """A warning for each review, here or beside the source, in which a person has given these images other labels.
+
+    own_table: that of the running review.
+    """
     folders = {Path.cwd(), source.expanduser().resolve().parent}
     tables = sorted(page.with_suffix(".csv") for folder in folders for page in folder.glob("*.html"))
     listing = Path(str(labelled.data.params.get("file", ""))).resolve()
-    for table in (own for own in tables if own.is_file() and own.resolve() != listing and CHECKED in _header(own)):
+    used = {listing, (own_table or listing).resolve()}
+    for table in (own for own in tables if own.is_file() and own.resolve() not in used and CHECKED in _header(own)):
         with suppress(DataError):
             if count := _corrected(labelled, table):
                 cure = f"to use its labels, name it in place of {source}"

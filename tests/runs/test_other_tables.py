@@ -1,0 +1,81 @@
+"""What the commands say about tables of other images, unused tables, and unused corrections."""
+
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from quorate.orchestrator.discovery.labelled import read_labelled
+from quorate.orchestrator.discovery.reading import Choices
+from quorate.schemas.errors import DataError
+from tests.support.api_experiments import TOY
+from tests.support.layouts import found, photos, table
+from tests.support.site_federation import command
+
+WARNING = "warning: jan.csv lists other files with the same names, such as jan/"
+
+
+@pytest.fixture(autouse=True)
+def _january(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    photos("jan/{i}.png", i=range(40))
+    rows = (f"jan/{i}.png,{'cat' if i % 2 else 'dog'},{'train' if i < 30 else 'test'}" for i in range(40))
+    table("jan.csv", "path,label,split", *rows)
+
+
+def notes(source, **choices):
+    return "\n".join(read_labelled(Path(source), Choices(**choices), Path("cache").absolute()).notes)
+
+
+def february():
+    return photos("feb/cat/{i}.png", i=range(20)) + photos("feb/dog/{i}.png", i=range(20, 40))
+
+
+def test_a_table_of_other_files_is_offered_and_used_only_with_a_warning():
+    february()
+    said = found("feb").said
+    assert "but jan.csv lists other files" in said and WARNING not in said
+    assert WARNING in found("feb", "--role", "class=label").said
+    assert WARNING in notes("feb", roles={"class": ("label",)})
+    assert WARNING in notes("feb", roles={"split": ("split",)})
+
+
+def test_a_question_says_which_answers_are_about_other_files():
+    photos("feb/{i}.png", i=range(40))
+    with pytest.raises(DataError) as asked:
+        notes("feb")
+    assert "but jan.csv lists other files" in asked.value.hint
+
+
+@pytest.mark.parametrize("bring", [shutil.copytree, shutil.move])
+def test_copied_or_moved_images_are_no_other_files(bring):
+    bring("jan", "feb")
+    assert "other files" not in found("feb", "--role", "class=label").said
+
+
+def test_an_experiment_names_its_split_and_the_unused_tables_beside_its_own():
+    table("notes.csv", "day,remark", "1,rain")
+    found("jan.csv")
+    said = notes("e.yaml").splitlines()
+    assert "tables that were not used: notes.csv" in said
+    assert "split from the column 'split'; the images of all parts are used" in said
+
+
+def test_init_can_look_for_corrections_without_loading_torch():
+    code = "import sys, quorate.orchestrator.use.review.checked; sys.exit('torch' in sys.modules)"
+    assert subprocess.run([sys.executable, "-c", code], check=False).returncode == 0
+
+
+def test_init_and_another_review_warn_of_corrections():
+    first, *others = february()
+    rows = [f"{first},dog,,9,yes", *(f"{path},{path.parent.name},,0," for path in others)]
+    table("first.csv", "path,label,suggestion,suspicion,checked", *rows)
+    Path("first.html").touch()
+    warning = "the review first.csv corrects 1 of these images"
+    assert warning in found("feb").said and warning not in found("first.csv").said
+    for name in ("second", "first"):
+        done = command("review", "feb", "--to", name, "--force", "--backbone", TOY)
+        assert done.exit_code == 0, done.exception
+        assert (warning in done.output) == (name == "second")
