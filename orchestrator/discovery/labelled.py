@@ -3,7 +3,7 @@
 import os
 import re
 import shlex
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
@@ -14,7 +14,7 @@ from quorate.orchestrator.discovery.data_warnings import missing_value_warning
 from quorate.orchestrator.discovery.decision import Decision, DoubtfulReading, decide
 from quorate.orchestrator.discovery.files import Files
 from quorate.orchestrator.discovery.groups import named_rules
-from quorate.orchestrator.discovery.options import Option, Question
+from quorate.orchestrator.discovery.options import Question
 from quorate.orchestrator.discovery.origins import origins, other_files_warnings, unused_tables, unused_tables_nearby
 from quorate.orchestrator.discovery.reading import Choices, Reading
 from quorate.orchestrator.discovery.search import _UNLABELLED, readings_of
@@ -51,6 +51,7 @@ class Labelled:
     data: says how they were read. experiment, site: the file that names them, if there is one.
     notes: sentences on how they were read. unreadable: why files were left out.
     offers: sentences on the options of a model's run that were not taken over.
+    labels_column: the column whose empty cells count only because a model has several labels.
     """
 
     images: Images
@@ -60,6 +61,7 @@ class Labelled:
     notes: tuple[str, ...] = ()
     unreadable: tuple[str, ...] = ()
     offers: tuple[str, ...] = ()
+    labels_column: str = ""
 
     def with_offers(self, hint: str) -> str:
         """The hint of an error, followed by these options."""
@@ -181,17 +183,14 @@ def _discovered(
         if objective and (reading := in_form(trial.reading, table, choices, cache, objective, classes=known)):
             trial = _for_testing(reading, choices, cache)
     doubts = [f"warning: {doubt.text}" for doubt in trial.doubts if doubt.kind in MISREADINGS]
-    notes = (*unused, *trial.reading.notes, *_for_review(decision.trial, trial), *doubts, *contradictions)
-    return Labelled(trial.images, trial.data, notes=notes)
+    notes = (*unused, *trial.reading.notes, *doubts, *contradictions)
+    return Labelled(trial.images, trial.data, notes=notes, labels_column=_labels_column(decision.trial, trial))
 
 
-def _for_review(usual: Trial, for_model: Trial) -> Iterator[str]:
-    """A line if the empty cells of a column count only because the model has several labels."""
-    if usual.images.objective == "single_label" and () in for_model.images.texts:
-        for table in tables_of(for_model.data)[:1]:
-            if table.target is not None:
-                option = Option(columns={"labels": table.sheet.header[table.target]})
-                yield f"to `review` the images without a finding too, choose the classes there only with {option}"
+def _labels_column(usual: Trial, for_model: Trial) -> str:
+    if usual.images.objective != "single_label" or () not in for_model.images.texts:
+        return ""
+    return next((own.sheet.header[own.target] for own in tables_of(for_model.data) if own.target is not None), "")
 
 
 def _chosen(source: Path, choices: Choices, cache: Path) -> Decision:

@@ -3,7 +3,6 @@
 import os
 from collections import Counter
 from collections.abc import Iterator, Sequence
-from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
@@ -19,7 +18,7 @@ from quorate.schemas.errors import DataError
 from quorate.schemas.experiment import Data
 from quorate.workers.data._dicom_files import tags_of
 from quorate.workers.data._group_rules import Rule, TableRule, as_tuple, parse_rule
-from quorate.workers.data.file_tree import folder_entries
+from quorate.workers.data.file_tree import FileTree, folder_entries
 from quorate.workers.data.image_tables import table_files
 from quorate.workers.data.images import NO_DOMAIN, Images
 from quorate.workers.data.joined_tables import Join
@@ -175,12 +174,20 @@ def unused_tables_nearby(data: Data) -> list[str]:
     """The same for an experiment or a site. It looks only into the root and beside the tables that are read."""
     if data.name not in ("csv", "folder"):
         return []
-    used, found = _used_tables(data), set[Path]()
     roots = [Path(str(root))] if (root := data.params.get("root")) else []
-    for folder in {*roots, *(table.parent for table in used)}:
-        with suppress(DataError):
-            found |= {Path(entry) for entry in folder_entries(folder) if TABLE_NAME.fullmatch(entry.name)}
-    return _unused({file for file in found if file.suffix.lower() != ".txt" and file.name[0] not in ".~"}, used)
+    try:
+        used = _used_tables(data)
+        found = {file for folder in {*roots, *(table.parent for table in used)} for file in _tables_in(folder)}
+    except DataError:  # an entry of `tables` that no role needs may match nothing
+        return []
+    return _unused(found, used)
+
+
+def _tables_in(folder: Path) -> list[Path]:
+    names = [entry.name for entry in folder_entries(folder) if entry.name[0] not in ".~"]
+    tables = [name for name in names if TABLE_NAME.fullmatch(name) and not name.lower().endswith(".txt")]
+    others = FileTree(folder, images=[name for name in names if "." in name and not TABLE_NAME.fullmatch(name)])
+    return [folder / name for name in without_side_files(tables, others)]
 
 
 def other_files_warnings(files: Files, data: Data) -> list[str]:
@@ -206,7 +213,9 @@ def _used_tables(data: Data) -> set[Path]:
 
 def _unused(found: set[Path], used: set[Path]) -> list[str]:
     alike: dict[str, list[str]] = {}
-    for name in sorted(set(map(_short, found)) - set(map(_short, used))):
+    read = set(map(os.path.realpath, used))
+    unread = (file for file in found if os.path.realpath(file) not in read)
+    for name in sorted(set(map(_short, unread)) - set(map(_short, used))):
         alike.setdefault(shape(name), []).append(name)
     names = [
         ", ".join(own) if len(own) <= FEW_ALIKE else f"{own[0]} and {len(own) - 1:,} like it" for own in alike.values()

@@ -63,6 +63,9 @@ class TrainedReading:
             if RunChoices.of(found.data.params).options.get(role) != option:
                 found = self._with_role(found, role, option)
         found = self._renamed(found)
+        if found.labels_column:
+            roles = {role: names for role, names in self.added.roles.items() if role != "class"}
+            self.added = replace(self.added, roles=roles).then(Option(columns={"labels": found.labels_column}))
         how = f"in {self._trained.file}" if self._trained.file else "for training"
         added = [f"read as {how}, with {self.added}"] if str(self.added) else []
         warnings = [f"warning: {offer}; {advice}" for offer, advice in self._offers.items()]
@@ -111,19 +114,20 @@ class TrainedReading:
         return found
 
     def _is_mostly_missing(self, found: Labelled, other: Labelled) -> bool:
-        """Whether the other column answers for less than half as many images.
+        """Whether the other column has less than half as many filled cells.
 
-        With several labels, an empty cell may be an answer or a gap, so the filled ones must also match half of the
-        findings.
+        With several labels, it may be empty where the first one says `None`. It then has at least as many findings.
         """
-        usual, own = self._answers(found), self._answers(other)
-        findings = sum(not all(map(NO_FINDING.fullmatch, labels)) for labels in usual)
-        return 2 * len(own) < sum(map(bool, usual)) or 2 * sum(map(bool, own)) < findings
+        usual, own = self._filled(found), self._filled(other)
+        has_only_findings = _findings(own) + other.images.texts.count(()) == len(other.images)
+        if self._objective == "multi_label" and has_only_findings and len(own) >= _findings(usual):
+            return False
+        return 2 * len(own) < len(usual)
 
-    def _answers(self, found: Labelled) -> list[tuple[str, ...]]:
-        """The labels of the images, except where they are only a word for a missing value."""
+    def _filled(self, found: Labelled) -> list[tuple[str, ...]]:
+        """The labels of the images that have more than a word for a missing value."""
         missing = possibly_missing(found.images, self._old_and_new)
-        return [labels for labels in found.labels if not (labels and missing.issuperset(labels))]
+        return [labels for labels in found.labels if not missing.issuperset(labels)]
 
     def _can_replace(self, found: Labelled, other: Labelled, role: str) -> bool:
         """Whether a reading with another column is safe to take. A further column of 0 and 1 may be a new class."""
@@ -170,6 +174,11 @@ class TrainedReading:
                 return found
         self._warn(option, "if these images have the old names, add that too")
         return found
+
+
+def _findings(labels: Sequence[tuple[str, ...]]) -> int:
+    """How many images have a label other than `No Finding`."""
+    return sum(not all(map(NO_FINDING.fullmatch, own)) for own in labels)
 
 
 def _is_named(role: str, choices: Choices) -> bool:

@@ -79,3 +79,23 @@ def test_init_and_another_review_warn_of_corrections():
         done = command("review", "feb", "--to", name, "--force", "--backbone", TOY)
         assert done.exit_code == 0, done.exception
         assert (warning in done.output) == (name == "second")
+
+
+def test_an_earlier_review_and_one_of_other_classes_are_no_corrections():
+    first, *others = february()
+    rest = [f"{path},{path.parent.name},,0," for path in others]
+    reviews = {"old": [f"{first},cat,,9,yes", *rest], "new": [f"{first},dog,,9,yes", *rest]}
+    reviews["size"] = [f"{path},big,,0,yes" for path in others]
+    for name, rows in reviews.items():
+        table(f"{name}.csv", "path,label,suggestion,suspicion,checked", *rows)
+        Path(f"{name}.html").touch()
+    assert "corrects" not in found("new.csv").said
+
+
+@pytest.mark.parametrize("more", ["", ", tables: {'gone_{split}.csv': {key: file}}"])
+def test_links_side_files_and_needless_joins_are_no_unused_tables(more):
+    Path("link.csv").symlink_to("jan.csv")
+    for i in range(40):
+        table(f"jan/{i}.csv", "x,y", "1,2")
+    Path("site.yaml").write_text(f"data: {{name: csv, params: {{file: link.csv, root: jan{more}}}}}")
+    assert "tables that were not used" not in notes("site.yaml")
