@@ -27,11 +27,7 @@ def take_choices(options: dict[str, Any]) -> "Choices":
 
     layout, exclude, columns, root, encoding = map(options.pop, ("layout", "exclude", "columns", "root", "encoding"))
     classes, roles = dict(map(_rename, options.pop("renames"))), _roles(options.pop("roles"))
-    columns = dict(map(_column, columns))
-    if labels := columns.get("labels"):  # `evaluate` adds this to the user's options in its next step
-        roles = {role: names for role, names in roles.items() if (role, names) != ("class", [labels])}
-        columns = {role: name for role, name in columns.items() if (role, name) != ("label", labels)}
-    return Choices.checked(layout, exclude, columns, root, encoding, classes=classes, roles=roles)
+    return Choices.checked(layout, exclude, dict(map(_column, columns)), root, encoding, classes=classes, roles=roles)
 
 
 def _roles(texts: tuple[str, ...]) -> dict[str, list[str]]:

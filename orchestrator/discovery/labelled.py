@@ -51,7 +51,6 @@ class Labelled:
     data: says how they were read. experiment, site: the file that names them, if there is one.
     notes: sentences on how they were read. unreadable: why files were left out.
     offers: sentences on the options of a model's run that were not taken over.
-    labels_column: the column whose empty cells count only because a model has several labels.
     """
 
     images: Images
@@ -61,7 +60,6 @@ class Labelled:
     notes: tuple[str, ...] = ()
     unreadable: tuple[str, ...] = ()
     offers: tuple[str, ...] = ()
-    labels_column: str = ""
 
     def with_offers(self, hint: str) -> str:
         """The hint of an error, followed by these options."""
@@ -183,14 +181,7 @@ def _discovered(
         if objective and (reading := in_form(trial.reading, table, choices, cache, objective, classes=known)):
             trial = _for_testing(reading, choices, cache)
     doubts = [f"warning: {doubt.text}" for doubt in trial.doubts if doubt.kind in MISREADINGS]
-    notes = (*unused, *trial.reading.notes, *doubts, *contradictions)
-    return Labelled(trial.images, trial.data, notes=notes, labels_column=_labels_column(decision.trial, trial))
-
-
-def _labels_column(usual: Trial, for_model: Trial) -> str:
-    if usual.images.objective != "single_label" or () not in for_model.images.texts:
-        return ""
-    return next((own.sheet.header[own.target] for own in tables_of(for_model.data) if own.target is not None), "")
+    return Labelled(trial.images, trial.data, notes=(*unused, *trial.reading.notes, *doubts, *contradictions))
 
 
 def _chosen(source: Path, choices: Choices, cache: Path) -> Decision:

@@ -10,7 +10,7 @@ from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
-from quorate.orchestrator.discovery.labelled import NO_FINDING, Labelled, model_names, possibly_missing, read_labelled
+from quorate.orchestrator.discovery.labelled import Labelled, model_names, possibly_missing, read_labelled
 from quorate.orchestrator.discovery.options import Option
 from quorate.orchestrator.discovery.reading import COLUMN_OF, Choices
 from quorate.orchestrator.discovery.run_choices import RunChoices
@@ -63,9 +63,6 @@ class TrainedReading:
             if RunChoices.of(found.data.params).options.get(role) != option:
                 found = self._with_role(found, role, option)
         found = self._renamed(found)
-        if found.labels_column:
-            roles = {role: names for role, names in self.added.roles.items() if role != "class"}
-            self.added = replace(self.added, roles=roles).then(Option(columns={"labels": found.labels_column}))
         how = f"in {self._trained.file}" if self._trained.file else "for training"
         added = [f"read as {how}, with {self.added}"] if str(self.added) else []
         warnings = [f"warning: {offer}; {advice}" for offer, advice in self._offers.items()]
@@ -103,7 +100,7 @@ class TrainedReading:
             if is_own or role == "group":
                 self._warn(option, f"that does not fit these images: {e.message}")
             return found
-        if is_own and role == "class" and self._is_mostly_missing(found, other):
+        if is_own and role == "class" and 2 * self._filled(other) < self._filled(found):
             self._warn(option, "that column is not taken over, because most of its values are missing")
             return found
         if is_own and self._can_replace(found, other, role):
@@ -113,21 +110,10 @@ class TrainedReading:
             self._warn(option, "if that field means the same here, add this option")
         return found
 
-    def _is_mostly_missing(self, found: Labelled, other: Labelled) -> bool:
-        """Whether the other column has less than half as many filled cells.
-
-        With several labels, it may be empty where the first one says `None`. It then has at least as many findings.
-        """
-        usual, own = self._filled(found), self._filled(other)
-        has_only_findings = _findings(own) + other.images.texts.count(()) == len(other.images)
-        if self._objective == "multi_label" and has_only_findings and len(own) >= _findings(usual):
-            return False
-        return 2 * len(own) < len(usual)
-
-    def _filled(self, found: Labelled) -> list[tuple[str, ...]]:
-        """The labels of the images that have more than a word for a missing value."""
+    def _filled(self, found: Labelled) -> int:
+        """How many images have a label other than a word for a missing value."""
         missing = possibly_missing(found.images, self._old_and_new)
-        return [labels for labels in found.labels if not missing.issuperset(labels)]
+        return sum(not missing.issuperset(labels) for labels in found.labels)
 
     def _can_replace(self, found: Labelled, other: Labelled, role: str) -> bool:
         """Whether a reading with another column is safe to take. A further column of 0 and 1 may be a new class."""
@@ -174,11 +160,6 @@ class TrainedReading:
                 return found
         self._warn(option, "if these images have the old names, add that too")
         return found
-
-
-def _findings(labels: Sequence[tuple[str, ...]]) -> int:
-    """How many images have a label other than `No Finding`."""
-    return sum(not all(map(NO_FINDING.fullmatch, own)) for own in labels)
 
 
 def _is_named(role: str, choices: Choices) -> bool:

@@ -81,7 +81,7 @@ def test_init_and_another_review_warn_of_corrections():
         assert (warning in done.output) == (name == "second")
 
 
-def test_an_earlier_review_and_one_of_other_classes_are_no_corrections():
+def test_a_second_review_can_correct_a_checked_image_unless_it_has_other_classes():
     first, *others = february()
     rest = [f"{path},{path.parent.name},,0," for path in others]
     reviews = {"old": [f"{first},cat,,9,yes", *rest], "new": [f"{first},dog,,9,yes", *rest]}
@@ -89,7 +89,8 @@ def test_an_earlier_review_and_one_of_other_classes_are_no_corrections():
     for name, rows in reviews.items():
         table(f"{name}.csv", "path,label,suggestion,suspicion,checked", *rows)
         Path(f"{name}.html").touch()
-    assert "corrects" not in found("new.csv").said
+    said = found("old.csv").said
+    assert "new.csv corrects 1 of these images; if its labels are newer" in said and "size.csv corrects" not in said
 
 
 @pytest.mark.parametrize("more", ["", ", tables: {'gone_{split}.csv': {key: file}}"])

@@ -302,16 +302,6 @@ def test_with_several_labels_none_is_an_answer_and_no_gap(word, is_taken):
     assert (word in images.classes) == is_taken and "may stand for a missing value" not in said
 
 
-@pytest.mark.parametrize("none", ["", "None", "No Finding"])
-def test_empty_cells_are_no_gaps_if_the_other_column_has_few_findings_too(none):
-    photos("new/{c}{i}.png", i=range(10))
-    rows = (f"{{c}}{i}.png,{'{c}' if i < 2 else none},{'{c}' if i < 3 else ''}" for i in range(10))
-    table("new/t.csv", "file,labels,final", *rows)
-    images, said = read("new/t.csv", {"columns": {"labels": "final"}}, objective="multi_label")
-    assert counts(images) == {"cat": 3, "dog": 3} and len(images) == 20
-    assert "read as for training, with --column labels=final\n" in said
-
-
 @pytest.mark.parametrize("begun", [["{c}"], ["{c}", "None"], ["{c}", "{c}", "None"], ["{c}", "{c}", "NA"]])
 def test_a_column_of_findings_that_was_only_begun_is_not_taken(begun):
     photos("new/{c}{i}.png", i=range(10))
@@ -319,14 +309,6 @@ def test_a_column_of_findings_that_was_only_begun_is_not_taken(begun):
     table("new/t.csv", "file,labels,final", *rows)
     _, said = read("new/t.csv", {"columns": {"labels": "final"}}, objective="multi_label")
     assert "from the column 'labels'" in said and "most of its values are missing" in said
-
-
-@pytest.mark.parametrize("typed", ["--role=class=final", "--column=label=final"])
-def test_the_option_for_several_labels_can_follow_the_users_choice_of_that_column(typed):
-    photos("new/{c}{i}.png", i=range(10))
-    table("new/t.csv", "file,label,final", *(f"{{c}}{i}.png,{{c}},{'{c}' if i < 6 else ''}" for i in range(10)))
-    done = command("review", "new/t.csv", typed, "--column=labels=final", "--backbone", TOY)
-    assert "of 20 labels" in done.output, done.exception
 
 
 def test_a_column_that_is_switched_off_does_not_make_the_next_step_need_a_table(model):

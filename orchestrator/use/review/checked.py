@@ -105,31 +105,19 @@ def unused_corrections(labelled: Labelled, source: Path, own_table: Path | None 
     used = {listing, (own_table or listing).resolve()}
     for table in (own for own in tables if own.is_file() and own.resolve() not in used and CHECKED in _header(own)):
         with suppress(DataError):
-            if count := _corrected(labelled, table, used):
-                cure = f"to use its labels, name it in place of {source}, without options for the classes"
+            if count := _corrected(labelled, table):
+                cure = f"if its labels are newer, name it in place of {source}, without options for the classes"
                 yield f"warning: the review {os.path.relpath(table)} corrects {count:,} of these images; {cure}"
 
 
-def _checked_rows(table: Path) -> dict[str, Row]:
-    """The rows that a person has checked, by `file_key`; none if no review has written the file. Raises DataError."""
-    if not (table.is_file() and CHECKED in _header(table)):
-        return {}
+def _corrected(labelled: Labelled, table: Path) -> int:
+    """The number of checked images with other labels in a table, which may have the old names. Raises DataError."""
     header, rows = read_rows(table, table.parent)
-    return {file_key(row.path): row for row in rows if row.cells[header.index(CHECKED)]}
-
-
-def _corrected(labelled: Labelled, table: Path, used: set[Path]) -> int:
-    """The number of checked images with other labels in a table, which may have the old names. Raises DataError.
-
-    Images that are checked in a used table do not count. Nor does a table without any of the classes.
-    """
     params: dict[str, Any] = dict(labelled.data.params)
     renames, count = params.get("classes") or {}, 0
-    classes = {name for row in read_rows(table, table.parent)[1] for name in labels_in(row, labelled)}
-    if classes.isdisjoint([*labelled.images.classes, *renames]):
-        return 0
-    settled = {key for file in used for key in _checked_rows(file)}
-    checked = {key: labels_in(row, labelled) for key, row in _checked_rows(table).items() if key not in settled}
+    if {*labelled.images.classes, *renames}.isdisjoint(name for row in rows for name in labels_in(row, labelled)):
+        return 0  # a review of another task
+    checked = {file_key(row.path): labels_in(row, labelled) for row in rows if row.cells[header.index(CHECKED)]}
     for path, labels in zip(labelled.images.paths, labelled.labels, strict=True):
         given = checked.get(file_key(path), labels)
         count += set(labels) not in (set(given), {renames.get(name, name) for name in given})
