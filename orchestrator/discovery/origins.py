@@ -26,6 +26,9 @@ from quorate.workers.data.layouts import matching_files
 from quorate.workers.data.table_columns import TARGETS, plain
 from quorate.workers.data.train_test_split import PARTS
 
+SYSTEM_PREFIXES = ("._", "~$")
+"""How the names of the files begin that macOS and Excel put beside a table."""
+
 FEW_ALIKE = 3
 """Of more tables whose names differ only in numbers, one is named."""
 
@@ -184,7 +187,7 @@ def unused_tables_nearby(data: Data) -> list[str]:
 
 
 def _tables_in(folder: Path) -> list[Path]:
-    names = [entry.name for entry in folder_entries(folder) if entry.name[0] not in ".~"]
+    names = [entry.name for entry in folder_entries(folder)]
     tables = [name for name in names if TABLE_NAME.fullmatch(name) and not name.lower().endswith(".txt")]
     others = FileTree(folder, images=[name for name in names if "." in name and not TABLE_NAME.fullmatch(name)])
     return [folder / name for name in without_side_files(tables, others)]
@@ -214,7 +217,9 @@ def _used_tables(data: Data) -> set[Path]:
 def _unused(found: set[Path], used: set[Path]) -> list[str]:
     alike: dict[str, list[str]] = {}
     read = set(map(os.path.realpath, used))
-    unread = (file for file in found if os.path.realpath(file) not in read)
+    unread = (
+        file for file in found if os.path.realpath(file) not in read and not file.name.startswith(SYSTEM_PREFIXES)
+    )
     for name in sorted(set(map(_short, unread)) - set(map(_short, used))):
         alike.setdefault(shape(name), []).append(name)
     names = [

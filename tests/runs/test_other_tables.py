@@ -63,6 +63,13 @@ def test_an_experiment_names_its_split_and_the_unused_tables_beside_its_own():
     assert "split from the column 'split'; the images of all parts are used" in said
 
 
+def test_the_files_that_macos_and_excel_add_are_no_unused_tables():
+    february()
+    for name in ("._jan.csv", "~$jan.xlsx"):
+        Path(name).write_bytes(b"\0\5")
+    assert "tables that were not used: jan.csv" in found("feb").said.splitlines()
+
+
 def test_init_can_look_for_corrections_without_loading_torch():
     code = "import sys, quorate.orchestrator.use.review.checked; sys.exit('torch' in sys.modules)"
     assert subprocess.run([sys.executable, "-c", code], check=False).returncode == 0

@@ -118,8 +118,9 @@ def _corrected(labelled: Labelled, table: Path) -> int:
     if {*labelled.images.classes, *renames}.isdisjoint(name for row in rows for name in labels_in(row, labelled)):
         return 0  # a review of another task
     checked = {file_key(row.path): labels_in(row, labelled) for row in rows if row.cells[header.index(CHECKED)]}
+    names = set(map(os.path.basename, checked))  # `file_key` is slow
     for path, labels in zip(labelled.images.paths, labelled.labels, strict=True):
-        given = checked.get(file_key(path), labels)
+        given = checked.get(file_key(path), labels) if path.name in names else labels
         count += set(labels) not in (set(given), {renames.get(name, name) for name in given})
     return count
 
