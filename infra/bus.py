@@ -5,6 +5,7 @@ from typing import Protocol
 
 from quorate.infra.clock import Clock, VirtualClock
 from quorate.schemas.messages import Task, TaskReference
+from quorate.schemas.rounds import LONGEST_TASK_S
 
 KEYS = "quorate:bus:"
 """The prefix of the broker's keys. Each queue is a Redis list."""
@@ -15,7 +16,7 @@ POOL = "quorate.pool"
 LARGEST = 256_000
 """Bytes of the largest message. A larger task goes through the object store, and the message is a `TaskReference`."""
 
-LONGEST_S = 21_000.0
+LONGEST_S = LONGEST_TASK_S
 """The longest deadline of a task: after six hours without an acknowledgement the broker delivers it again."""
 
 

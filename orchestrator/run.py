@@ -30,6 +30,7 @@ from quorate.orchestrator.storage.migration import migrated
 from quorate.orchestrator.storage.outages import TRANSIENT, Backoff, with_retries
 from quorate.orchestrator.storage.run_folder import Outcome, Version
 from quorate.schemas.base import canonical
+from quorate.schemas.decisions import ON_REQUEST, SETTLED
 from quorate.schemas.errors import (
     BlobCorrupt,
     BlobError,
@@ -141,7 +142,8 @@ def store_experiment(experiment: Experiment, runtime: Runtime, run: str) -> None
     commits = Commits(run, runtime.blobs)
     last, final = commits.last(), commits.final()
     preflight.check_extension(known, loader.plan(experiment), run, last.version if last else 0)
-    if final and final.status == "finished" and experiment.rounds.versions == known.rounds.versions:
+    is_longer = experiment.rounds.versions > known.rounds.versions
+    if final and final.status == "finished" and not is_longer and final.reason not in (SETTLED, ON_REQUEST):
         raise ConfigError(f"run {run} has finished", hint="raise rounds.versions too, or choose another --name")
     more_versions.reopen(commits, experiment)
 
@@ -259,7 +261,7 @@ def _run_to_end(
     journal.record("finished", at, number, status=status, reason=reason, **coded, **chosen, **_kept_at_sites(last))
     stored = commits.put_journal(number, journal.events)
     final = Final(run=commits.run, status=status, reason=reason, code=code, version=number, journal=stored, best=best)
-    commits.finish(final)
+    commits.finish(final.model_copy(update={"setting": loop.versions.last_setting if loop else None}))
 
 
 def _grown(experiment: Experiment) -> dict[str, object]:

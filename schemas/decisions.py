@@ -8,6 +8,9 @@ from quorate.schemas.base import Frozen, Name
 from quorate.schemas.messages import ALL, BlobRef, Description, Manifest, TaskFailure
 from quorate.schemas.run_records import OpenTask
 
+SETTLED, ON_REQUEST = "the model has settled", "it was ended with `quorate finish`"
+"""Two reasons of `Stopped`."""
+
 
 class DecisionHeader(Frozen):
     """When a decision was made. version: the one being made. at: by the run's clock.
@@ -72,6 +75,13 @@ class Paused(DecisionHeader):
     kind: Literal["paused"] = "paused"
     sites: tuple[Name, ...]
     reason: str
+
+
+class Offline(DecisionHeader):
+    """These sites, and no others, are offline now. They are still asked, but not waited for unless they are needed."""
+
+    kind: Literal["offline"] = "offline"
+    sites: tuple[Name, ...]
 
 
 class Invited(DecisionHeader):
@@ -146,6 +156,7 @@ Decision = Annotated[
     | Stopped
     | Postponed
     | Paused
+    | Offline
     | Invited,
     Field(discriminator="kind"),
 ]

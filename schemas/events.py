@@ -166,7 +166,10 @@ class QueriedEvent(Facts):
 
 
 class ClosedEvent(Facts):
-    """A round closed. updates, replaced: (client, base). lags: numbers of updates. changed: groups with a new model."""
+    """A round closed. updates, replaced: (client, base). lags: numbers of updates. changed: groups with a new model.
+
+    change: how far the model has moved, in a run with `rounds.tolerance`.
+    """
 
     group: str = ALL
     counted: int = 0
@@ -177,6 +180,7 @@ class ClosedEvent(Facts):
     weights: dict[str, float] = {}
     lags: dict[int, int] = {}
     changed: tuple[str, ...] = ()
+    change: float | None = None
     seconds: float = 0.0
     quorum_s: float | None = None
     grace_s: float | None = None
@@ -244,6 +248,24 @@ class PausedEvent(Problem):
     sites: tuple[str, ...] = ()
 
 
+class OfflineEvent(Facts):
+    """A site has shown no sign of life for a deadline."""
+
+    site: str = ""
+
+
+class OnlineEvent(Facts):
+    """A site that was offline is waited for again."""
+
+    site: str = ""
+
+
+class StoppedEvent(Facts):
+    """The current version is the last one, although the experiment allows more. Its evaluation follows."""
+
+    reason: str = ""
+
+
 class ResumedEvent(Facts):
     """A pause of so many seconds is over."""
 
@@ -259,9 +281,9 @@ class AwayEvent(Problem):
 
 
 class Trouble(Facts):
-    """What keeps a site from working until a person acts. reason: of a refusal."""
+    """What keeps a site from working until a person acts. reason: of a refusal; for an absence, the way out."""
 
-    kind: Literal["approval", "disk", "refusal"]
+    kind: Literal["absence", "approval", "disk", "refusal"]
     reason: str = ""
 
 
@@ -319,3 +341,10 @@ def of_type(events: Iterable[Event], kind: type[F]) -> Iterator[tuple[Event, F]]
 def first(events: Iterable[Event], kind: type[F]) -> F:
     """The facts of the first event of a type, or else their defaults."""
     return next((facts for _, facts in of_type(events, kind)), None) or kind()
+
+
+def way_out(run: str, version: int) -> str:
+    """How to end a run that has paused at this version."""
+    if not version:
+        return f"`quorate cancel {run}` ends the run, which has no model yet"
+    return f"`quorate finish {run}` ends the run with version {version} and its scores"

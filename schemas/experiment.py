@@ -12,7 +12,6 @@ from pydantic import (
     BeforeValidator,
     Field,
     NonNegativeInt,
-    PositiveFloat,
     PositiveInt,
     SerializerFunctionWrapHandler,
     ValidationInfo,
@@ -27,14 +26,13 @@ from quorate.schemas.names import alike, difference
 from quorate.schemas.objective import StoredObjective
 from quorate.schemas.policy import Policy
 from quorate.schemas.privacy import Enrolment, Privacy, SecureAggregation
+from quorate.schemas.rounds import FLOOR, Seconds
+from quorate.schemas.rounds import MAX_CLIENTS_PER_TASK as MAX_CLIENTS_PER_TASK  # noqa: PLC0414  also offered here
+from quorate.schemas.rounds import Rounds as Rounds  # noqa: PLC0414
 from quorate.schemas.splits import EarlierRun, SplitRecord
-from quorate.schemas.staleness import Sqrt, Staleness
 
 Probability = Annotated[float, Field(ge=0, lt=1)]
-Seconds = Annotated[float, Field(ge=0, le=31_536_000)]
-"""At most a year, so that sums and products stay finite."""
-WEEK_S = 604_800.0
-MAX_CLIENTS_PER_TASK = 1000
+START_S, WEEK_S = 600.0, 604_800.0
 HUB_NAME = r"\w[\w.-]*/[a-zA-Z][\w.-]*(@\S+)?"
 """OWNER/MODEL or OWNER/MODEL@REVISION, but not OpenAI's spelling `ViT-B/32`."""
 Section = TypeVar("Section", bound=Frozen)
@@ -104,53 +102,6 @@ class Model(Frozen):
         if not self.prompts or any("{}" not in p for p in self.prompts):
             raise ValueError("each prompt needs a {} where the class name goes")
         return self
-
-
-class Rounds(Frozen):
-    """When a round closes and which updates count (docs/rounds.md). Times are in seconds of the run's clock.
-
-    versions: the number of versions to commit. in_flight: the most owners that are asked at the same time.
-    quorum: the number of updates that closes a round. floor: the fewest updates with which it may close at its
-    deadline. grace_s: how long to wait for more updates after the quorum. deadline_s: how long a task may take.
-    refill: whether owners are asked when a round closes or when an update arrives.
-    max_staleness: the largest staleness with which an update still counts. staleness: how late updates are discounted;
-    unset, it is `constant` for a method or aggregator that allows no discount.
-    apply: `delta` adds updates to the current model, `mix` (FedAsync) moves it towards base + delta.
-    server_lr: how far the model moves towards the mean of the updates; 1 takes it whole.
-    retries: how often more owners are asked if too few updates arrive.
-    max_norm: the largest L2 norm of an update as it arrives; null allows any. A lossy codec adds rounding errors and
-    the residual of earlier updates to the norm.
-    clients_per_task: the most owners in one task. They share a variant and a site, and a worker may train them
-    together. In a file with `device: cuda` the default is a quarter of in_flight, if the method trains them together.
-    """
-
-    versions: int = Field(default=20, ge=0, le=99_999_999)
-    in_flight: int = Field(default=8, ge=1, le=1_000_000)
-    quorum: PositiveInt = 6
-    floor: PositiveInt = 4
-    grace_s: Seconds = 2.0
-    deadline_s: Seconds = Field(default=60.0, gt=0)
-    refill: Literal["at_close", "at_arrival"] = "at_close"
-    max_staleness: int = Field(default=2, ge=0, le=1_000_000)
-    staleness: Staleness = Sqrt()
-    apply: Literal["delta", "mix"] = "delta"
-    server_lr: PositiveFloat = 1.0
-    retries: int = Field(default=3, ge=0, le=1_000_000)
-    max_norm: PositiveFloat | None = None
-    clients_per_task: int = Field(default=1, ge=1, le=MAX_CLIENTS_PER_TASK)
-
-    @model_validator(mode="after")
-    def _check_order(self) -> Self:
-        if self.quorum > self.in_flight:
-            raise ValueError(f"quorum {self.quorum} can never be reached with in_flight {self.in_flight}")
-        if self.floor > self.quorum:
-            raise ValueError(f"floor {self.floor} must not be above quorum {self.quorum}")
-        return self
-
-    @property
-    def task_ttl_s(self) -> float:
-        """How long the grants of a task are valid: as long as its result may be admitted."""
-        return self.deadline_s * (1 + self.max_staleness) + self.grace_s
 
 
 class Evaluate(Frozen):
@@ -235,7 +186,8 @@ class Experiment(Frozen):
     privacy: differential privacy per owner, image or group. secure_aggregation: hides each update from the
     orchestrator; `true` takes the defaults.
     evaluate: when owners measure the accuracy. simulate: how slow simulated owners are; null is as fast as they are.
-    start_s: how many seconds the sites have to answer at the start of a run, before version 0.
+    start_s: how many seconds the sites have to answer at the start of a run, before version 0. With the default,
+    a run waits only one deadline for a site that is offline.
     pause_s: how long a version waits for absent sites that it needs, before `rounds.retries` count.
     device: where owners train: `cpu`; `cuda`, which needs workers with a GPU; or `auto`, each worker's GPU if it has
     one and training there is faster.
@@ -261,7 +213,7 @@ class Experiment(Frozen):
     evaluate: Evaluate = Evaluate()
     simulate: Simulate | None = None
     sites: tuple[TypedName, ...] | None = None
-    start_s: Seconds = Field(default=600.0, gt=0)
+    start_s: Seconds = Field(default=START_S, gt=0)
     pause_s: Seconds = Field(default=WEEK_S, exclude_if=lambda seconds: seconds == WEEK_S)
     device: Literal["auto", "cpu", "cuda"] = Field(default="auto", exclude_if=lambda device: device == "auto")
     defaults: Release = "0.4"
@@ -280,13 +232,19 @@ class Experiment(Frozen):
             model = model.model_copy(update={"classes": model.classes or stored.model.classes})
         if self.privacy:
             evaluate = with_default(evaluate, "per_class", stored.evaluate.per_class)
+        rounds = with_default(self.rounds, "floor", FLOOR) if stored.rounds.floor == FLOOR else self.rounds
         continued = with_default(self, "defaults", stored.defaults)
-        return continued.model_copy(update={"model": model, "evaluate": evaluate})
+        return continued.model_copy(update={"model": model, "evaluate": evaluate, "rounds": rounds})
 
     @property
     def is_protected(self) -> bool:
         """Whether the run has differential privacy or secure aggregation."""
         return bool(self.privacy or self.secure_aggregation)
+
+    @property
+    def may_end_anywhere(self) -> bool:
+        """Whether workers must treat each evaluation as the last one, because the run may stop right after it."""
+        return bool(self.evaluate.patience or self.privacy)
 
     def with_all_labels(self, uses_all: bool) -> Self:
         """The experiment with this value for `use_all_labels`."""
@@ -351,8 +309,9 @@ class Setting(Frozen):
 
     @field_serializer("experiment", mode="wrap")
     def _omit_implied_defaults(self, experiment: Experiment, serialise: SerializerFunctionWrapHandler) -> object:
-        """Workers of release 0.3 do not know `defaults`. No worker needs `pause_s`."""
-        values = serialise(experiment).items()
+        """Workers of release 0.3 do not know `defaults`. No worker needs to know when the run pauses or ends."""
+        rounds = experiment.rounds.model_copy(update={"tolerance": None, "min_updates": 0})
+        values = serialise(experiment.model_copy(update={"rounds": rounds})).items()
         return {key: value for key, value in values if (key, value) != ("defaults", "0.3") and key != "pause_s"}
 
 

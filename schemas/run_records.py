@@ -191,6 +191,8 @@ class Commit(Frozen):
     revealed: how often a client was in a sum that was unmasked but never committed; it costs privacy budget too.
     refused: why sites do not take part, whether they have refused or the run has.
     own_models: by client, the models that sites have sent for the other sites to score.
+    offline: sites that show no sign of life. failing: clients whose last task has brought no update that counts.
+    changes: by client, how much the version with its last update has changed the model (see `Method.model_change`).
     since: only in the store: the version of the complete commit that this one is a difference from; null if it is
     complete itself (quorate.orchestrator.storage.commits).
     """
@@ -223,6 +225,9 @@ class Commit(Frozen):
     revealed: dict[Name, int] = Field(default={}, exclude_if=lambda revealed: not revealed)
     refused: dict[Name, str] = Field(default={}, exclude_if=operator.not_)
     own_models: dict[Name, BlobRef] = Field(default={}, exclude_if=operator.not_)
+    offline: tuple[Name, ...] = Field(default=(), exclude_if=operator.not_)
+    failing: tuple[Name, ...] = Field(default=(), exclude_if=operator.not_)
+    changes: dict[Name, float] = Field(default={}, exclude_if=operator.not_)
     validation: Validation = Field(default=Validation(), exclude_if=lambda validation: validation.last < 0)
     cursor: str
     seq: NonNegativeInt = 0
@@ -244,7 +249,7 @@ class Final(Frozen):
     """The end of a run: `final.json`, written once.
 
     code: that of the `RunFailed` that ended it; releases up to 0.8 stored none. best: the best version by validation,
-    if it is known.
+    if it is known. setting: that of the last evaluation, if the run has stopped early. An absent site still needs it.
     """
 
     wire: Wire = WIRE
@@ -255,3 +260,4 @@ class Final(Frozen):
     version: NonNegativeInt
     journal: BlobRef
     best: Candidate | None = Field(default=None, exclude_if=lambda best: best is None)
+    setting: BlobRef | None = Field(default=None, exclude_if=operator.not_)

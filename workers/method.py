@@ -327,6 +327,10 @@ class Method(Plugin, ABC):
             tensors[group] = {k: v + server_lr * step[k] if k in step else v for k, v in tensors[group].items()}
         return State(tensors=tensors, server=state.server, assignment=state.assignment)
 
+    def model_change(self, before: State, after: State) -> float | None:
+        """How far a merge has moved the model, for `rounds.tolerance`. By default None: the run makes all versions."""
+        return None
+
     def refines(self, version: int) -> bool:
         """Whether a worker calls `refine` on the merged model of this version."""
         return False

@@ -9,6 +9,7 @@ from typing import Any
 
 import quorate
 from quorate.orchestrator.api.functions import read
+from quorate.orchestrator.experiment.following import counts_for
 from quorate.orchestrator.experiment.plugin_list import FAMILIES
 from quorate.schemas.base import Choice
 from quorate.schemas.experiment import Experiment, Model
@@ -178,8 +179,12 @@ ON_SETS: dict[str, Callable[[Sequence[Path]], Iterator[Cell]]] = {
 
 @cache
 def _proposed(folder: Path) -> Changes:
-    """With the split 60/20/20 and without int8, so that all methods and baselines share images and features."""
+    """With the split 60/20/20 and without int8, so that all methods and baselines share images and features.
+
+    They also share the rounds: all 20, with a quorum of three quarters.
+    """
     proposed = quorate.init(folder, verbose=False) | {"use_all_labels": False}
+    proposed["rounds"] = {"versions": 20, **counts_for(proposed["rounds"]["in_flight"], spares_one=False)}
     if params := proposed["model"]["backbone"].get("params"):
         params["precision"] = "auto"
     return proposed

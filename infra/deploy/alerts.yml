@@ -11,6 +11,11 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations: {summary: "The owner of {{ $labels.who }} has to approve or refuse run {{ $labels.run }}."}
+      - alert: QuorateSiteAwaited
+        expr: max by (who, run) (quorate_action_required{kind="absence"})
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "Run {{ $labels.run }} has paused for {{ $labels.who }}, which is offline."}
       - alert: QuorateSiteRefused
         expr: max by (who, run) (quorate_action_required{kind="refusal"})
         labels: {severity: warning}

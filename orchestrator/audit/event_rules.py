@@ -11,6 +11,7 @@ from dataclasses import dataclass, field
 
 from pydantic import ValidationError
 
+from quorate.schemas.decisions import ON_REQUEST
 from quorate.schemas.experiment import Experiment, Rounds
 from quorate.schemas.messages import ALL
 from quorate.schemas.privacy import Privacy, PrivacySpent
@@ -44,7 +45,7 @@ class History:
     last: the updates in the last version; entered: their weights, by client. counted: the version in which an update
     of (client, base, group) counts. postponed: pending updates that the round now closing does not count.
     voided: clients whose update in this round became void because a merge ended their group.
-    refusing: sites that do not take part.
+    refusing: sites that do not take part. change: how far the last version has moved the model.
 
     By group, tried: clients asked since its round was opened or retried; merges: versions at which its model changed.
     """
@@ -78,6 +79,8 @@ class History:
     merges: dict[str, list[int]] = field(default_factory=lambda: defaultdict(list))
     lags: Counter[int] = field(default_factory=Counter)
     entered: dict[str, float] = field(default_factory=dict)
+    is_protected: bool = False
+    change: float | None = None
 
     def add(self, event: Event) -> None:
         """Check the next event and apply it."""
@@ -108,14 +111,16 @@ class History:
     def _started(self, event: Event) -> None:
         experiment = Experiment.from_stored(event.facts["experiment"])
         self.spec, self.privacy = experiment.rounds, experiment.privacy
-        self.may_stop = bool(experiment.privacy or experiment.evaluate.patience)
+        self.may_stop = experiment.may_end_anywhere
+        self.is_protected = experiment.is_protected
 
     def _extended(self, event: Event) -> None:
         versions, rounds = int(event.facts["versions"]), event.facts.get("rounds", {})
         if versions < self.spec.versions or (versions == self.spec.versions and not rounds):
             self.report(f"the run got {versions} versions, but had {self.spec.versions}")
         for key in sorted(key for key, value in dict(rounds).items() if value < getattr(self.spec, key)):
-            self.report(f"rounds.{key} was lowered")
+            if key != "floor" or self.is_protected:
+                self.report(f"rounds.{key} was lowered")
         self.spec = self.spec.model_copy(update={"versions": versions, **rounds})
 
     def _refused(self, event: Event) -> None:
@@ -235,7 +240,7 @@ class History:
             self._check_budget(self.privacy, PrivacySpent.model_validate(event.facts["privacy"]))
         for changed in event.facts.get("changed", [group]):
             self.merges[changed].append(event.version)
-        self.version = event.version
+        self.version, self.change = event.version, event.facts.get("change")
         for of in (self.asked, self.retries, self.tried):
             of.pop(group, None)
         self.postponed.clear()
@@ -289,7 +294,8 @@ class History:
         status, reason = event.facts["status"], event.facts["reason"]
         if status not in ("finished", "failed", "cancelled") or (status != "finished" and not reason):
             self.report(f"the run ended with status {status!r} and reason {reason!r}")
-        has_stopped = self.may_stop and reason
+        has_settled = self.change is not None and self.change < (self.spec.tolerance or 0)
+        has_stopped = reason == ON_REQUEST or (reason and (self.may_stop or has_settled))
         if status == "finished" and self.tasks and self.version != self.spec.versions and not has_stopped:
             self.report(f"the run finished at version {self.version} of {self.spec.versions}")
 

@@ -16,7 +16,7 @@ MASKS_FROM = 3
 """Of a sum of two, each site could work out the other's update."""
 
 VERSIONS, VERSIONS_WITH_FOLDS = 20, 12
-"""A round with folds sends six times as much, and later rounds add little (docs/cross-validation.md)."""
+"""What releases up to 0.15 wrote. Programs may import them."""
 
 OTHER_PARAMS = "{precision: auto, reduced_decoding: true}"
 """Of another backbone than SigLIP, whose accuracy in int8 is not known."""
@@ -32,8 +32,8 @@ method: logistic  # others: quorate list method
 {all_labels}
 secure_aggregation: {masks}  # with masks the coordinator sees only sums over several sites
 # privacy: {{epsilon: 3, unit: image}}  # limits what the sums show of one image, at a cost in accuracy
-rounds:
-  versions: {versions}  # each round asks all sites
+rounds:  # each round asks all sites, and quorum and floor follow their number
+{ending}
 {evaluate}"""
 
 
@@ -49,7 +49,7 @@ def joint_experiment(
         sites=json.dumps(list(sites)),
         model=_model_text(backbone or SIGLIP),
         all_labels=new_experiment.labels_text(classes),
-        versions=VERSIONS_WITH_FOLDS if classes <= new_experiment.MOST_CLASSES_IN_FOLDS else VERSIONS,
+        ending=new_experiment.UNTIL_SETTLED,
         masks=json.dumps(masks),
         evaluate=new_experiment.PERSONAL,
     )

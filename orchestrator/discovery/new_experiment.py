@@ -6,7 +6,6 @@ import re
 import textwrap
 from collections.abc import Mapping
 from dataclasses import dataclass
-from math import ceil
 from pathlib import Path
 from typing import Any
 
@@ -28,6 +27,7 @@ from quorate.orchestrator.discovery.options import Option
 from quorate.orchestrator.discovery.reading import Choices
 from quorate.orchestrator.discovery.summary import MOST_NAMES, listed
 from quorate.orchestrator.discovery.trial import SIMULATED_OWNERS
+from quorate.orchestrator.experiment.following import counts_for
 from quorate.orchestrator.formatting import counted
 from quorate.schemas.base import Choice
 from quorate.schemas.experiment import Data, Model
@@ -59,11 +59,17 @@ model:
   # {reason}{fit}{inner_blocks}
 {method}
 rounds:
-  versions: 20
+{ending}
   in_flight: {in_flight}  # how many owners are asked at the same time
   quorum: {quorum}  # how many updates make a new version
   floor: {floor}  # with how many a round may close at its deadline
 {evaluate}"""
+TOLERANCE, MIN_UPDATES = 0.06, 3
+"""docs/measured-rounds.md shows what they cost in accuracy."""
+UNTIL_SETTLED = f"""\
+  versions: 20  # at most
+  tolerance: {TOLERANCE}  # end when a version changes the model by less than this; 0 makes all versions
+  min_updates: {MIN_UPDATES}  # the others go on while an owner is slow, but it must count this often"""
 _INNER_BLOCKS = "\n  inner_blocks: true  # also use texture from inside the image tower"
 MOST_CROSS_VALIDATED, MOST_CLASSES_IN_FOLDS = 5000, 20
 """More images gain little from cross-validation, and with more classes its updates are large."""
@@ -115,9 +121,8 @@ def propose(images: Path, root: str, name: str, cache: Path, choices: Choices | 
         fit=f"\n  fit: {fit}  # {why}" if fit else "",
         inner_blocks=_INNER_BLOCKS if backbone == PHOTOS and found.objective == "single_label" else "",
         method=_method_text(found),
-        in_flight=in_flight,
-        quorum=ceil(0.75 * in_flight),
-        floor=ceil(in_flight / 2),
+        ending=UNTIL_SETTLED if found.objective == "single_label" else "  versions: 20",
+        **counts_for(in_flight, spares_one=found.objective == "single_label"),
         evaluate=PERSONAL if found.objective == "single_label" else "",
     )
     chosen = f"backbone {backbone}: {reason}" + (f"\nfit {fit}: {why}" if fit else "")

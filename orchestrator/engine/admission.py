@@ -78,7 +78,7 @@ class Admission:
             state.mark_started(task.task_id, task.asked_at)  # a worker has begun it, so its deadline counts
         due = self.simulator.due(task, at)
         if due < inf and not self.simulator.drops(task):
-            state.held[task.task_id] = Held(due=due, manifest=manifest)
+            state.hold(Held(due=due, manifest=manifest))
 
     def release(self, now: float, named: Collection[str] = ()) -> None:
         """Admit the manifests that are due, in the order of their due times, and those of the named tasks early."""

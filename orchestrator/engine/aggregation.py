@@ -4,7 +4,7 @@ Arithmetic only: decides neither when a round closes nor what it counts, and sto
 """
 
 from collections.abc import Mapping
-from contextlib import nullcontext
+from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass, replace
 
 from quorate.orchestrator.engine.admission import Admission
@@ -41,7 +41,7 @@ class Aggregation:
     def merge(self, counted: list[Accepted]) -> State:
         """The next model from the counted updates, which are added in the order given. Raises AggregationError."""
         protected, version = self.protected, self.state.version + 1
-        with self.lease.keep_alive(sum(a.update.size for a in counted)) if self.lease else nullcontext():
+        with self._keeping_lease(counted):
             merged = protected.merge(counted, self.admission.tensors) if protected else self._fold(counted)
         if not all(is_finite(t) for tensors in merged.tensors.values() for t in tensors.values()):
             raise AggregationError(f"version {version} is not finite", hint="lower rounds.server_lr")
@@ -50,6 +50,15 @@ class Aggregation:
                 f"version {version} assigns owners to {nowhere[0]!r}, which is not one of its variants"
             )
         return merged
+
+    @one_thread()
+    def change(self, before: State, counted: list[Accepted]) -> float | None:
+        """How far the merge of the counted updates has moved the model, if the method can tell."""
+        with self._keeping_lease(counted):
+            return self.plan.method.model_change(before, self.state.model)
+
+    def _keeping_lease(self, counted: list[Accepted]) -> AbstractContextManager[None]:
+        return self.lease.keep_alive(sum(a.update.size for a in counted)) if self.lease else nullcontext()
 
     def _fold(self, counted: list[Accepted]) -> State:
         before = self.state.model

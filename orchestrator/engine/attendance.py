@@ -1,5 +1,7 @@
 """What a run does about sites that are away, are not ready, refuse, or are new.
 
+A run does not wait for an offline site that it can do without.
+
 A run pauses for the sites that it needs. Their tasks then stay in their queues and do not expire, and the round is not
 retried. A site that comes back answers them, or reports that their grants have expired and gets new ones. So a pause
 sends nothing, and the round closes with the updates that it would have had anyway.
@@ -10,11 +12,14 @@ from math import inf
 
 from quorate.orchestrator.engine.awaited_clients import pause_reason
 from quorate.orchestrator.engine.decision_log import DecisionLog
+from quorate.orchestrator.engine.liveness import WORKER_GONE
 from quorate.orchestrator.engine.registration import postponed
 from quorate.orchestrator.engine.run_state import RunState
+from quorate.orchestrator.engine.site_monitor import SiteMonitor
+from quorate.orchestrator.engine.stragglers import may_keep_encoding
 from quorate.orchestrator.engine.task_state import ATTEMPTS
 from quorate.orchestrator.experiment.plan import Plan
-from quorate.schemas.decisions import Invited, Paused
+from quorate.schemas.decisions import ON_REQUEST, Invited, Offline, Paused
 from quorate.schemas.errors import QuorumError
 from quorate.schemas.run_records import OpenTask
 
@@ -25,9 +30,12 @@ class Attendance:
     def __init__(self, plan: Plan, state: RunState, decisions: DecisionLog) -> None:
         self.plan, self.state, self.decisions = plan, state, decisions
         self.sites, self.spec = plan.experiment.sites or (), plan.experiment.rounds
+        self.monitor = SiteMonitor(decisions.runtime.state, self.spec.deadline_s)
 
     def invite(self, *, again: bool) -> None:
-        """Ask new sites to join. again: also those that have refused, or were refused."""
+        """Ask new sites to join. again: also those that have refused, or were refused, or were offline."""
+        if again:
+            self._set_offline(frozenset())
         state, known = self.state, self.state.known_sites()
         invited = tuple(site for site in self.sites if (again if site in state.refused else site not in known))
         if invited:
@@ -45,6 +53,10 @@ class Attendance:
 
     def ask_again(self, task: OpenTask, reason: str, now: float, *, pending: bool = False) -> None:
         """Repeat a task that has failed or was lost, or give it up. pending: its site waits for an approval."""
+        if reason == WORKER_GONE:
+            self.monitor.suspect(task.site)
+        if may_keep_encoding(self.state, task, reason):
+            return self.decisions.decide(postponed(task, self.state.version, reason))
         is_stuck = pending or task.attempt >= ATTEMPTS
         if is_stuck and task.site:
             self._pause_if_needed(now, {task.site: reason[:500]})
@@ -62,9 +74,23 @@ class Attendance:
         return min((task.asked_at for task in tasks if task.asked_at > now), default=inf)
 
     def check(self, now: float) -> None:
-        """Pause if the run needs sites that are absent."""
-        if self.sites:
-            self._pause_if_needed(now, {})
+        """Note which sites are offline. Pause if the run needs absent sites; else do without their last scores."""
+        if not self.sites:
+            return
+        state, offline = self.state, self.monitor.check(self.state, now)
+        if state.awaited_sites(now) and state.offline - offline:  # the outage may be over for the others too
+            self.monitor.restart(offline, now)
+            offline = frozenset()
+        self._set_offline(offline)
+        self._pause_if_needed(now, {})
+        if state.has_last_version() and not (state.awaited_sites(now) and self._needs(offline)):
+            for task in state.unanswered():
+                if task.kind == "evaluate" and task.site in offline:
+                    self.decisions.expire(task, "the site is offline")
+
+    def _set_offline(self, sites: frozenset[str]) -> None:
+        if sites != self.state.offline:
+            self.decisions.decide(Offline(version=self.state.version, sites=tuple(sorted(sites))))
 
     def pause_end(self, group: str, now: float) -> float | None:
         """Until when the round of a group waits for a site in place of a retry; None if it does not."""
@@ -75,7 +101,8 @@ class Attendance:
     def _pause_if_needed(self, now: float, unready: Mapping[str, str]) -> None:
         """A version has one pause, of at most `pause_s`. unready: why sites that are there cannot work."""
         state = self.state
-        if not self.plan.experiment.pause_s or (state.pause and now >= state.pause.until):
+        may_pause = self.plan.experiment.pause_s and state.stopped != ON_REQUEST
+        if not may_pause or (state.pause and now >= state.pause.until):
             return
         absent = sorted({*self._absent_sites(now), *unready})
         if not state.awaited_sites(now).issuperset(absent) and self._needs(absent):

@@ -1,11 +1,13 @@
 """Says which clients a run waits for, and how long at most. The display shows it; the journal does not keep it."""
 
 import time
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from math import inf
 
+from quorate.orchestrator.engine import stragglers
 from quorate.orchestrator.engine.run_state import RunState
 from quorate.orchestrator.engine.task_state import TaskState
-from quorate.schemas.events import Trouble
+from quorate.schemas.events import Trouble, way_out
 from quorate.schemas.run_records import Event, OpenTask
 
 NAMED = 8
@@ -32,18 +34,29 @@ def at_start(
     return _waiting(who, now, 0, until)
 
 
-def in_round(state: RunState, now: float) -> Event | None:
-    """The sites of a pause, the clients that train for the open round, or who evaluates; None if there are none."""
+def in_round(state: RunState, now: float, offline_at: Callable[[str | None], float] = lambda _: inf) -> Event | None:
+    """The sites of a pause, the clients that train for the open round, or who evaluates; None if there are none.
+
+    offline_at: when a silent site will be given up.
+    """
+
+    def end_of(tasks: Iterable[OpenTask]) -> float:
+        return max((min(stragglers.given_up_at(state, task), offline_at(task.site)) for task in tasks), default=now)
+
     if paused := in_pause(state, now):
         return paused
+    groups = () if state.has_last_version() else state.rounds
+    if slow := [task for group in groups for task in stragglers.awaited_tasks(state, group, now)]:
+        names = {name for task in slow for name in task.clients or _with_reasons(state, [task.site or ""], {})}
+        return _waiting(sorted(names), now, state.version, end_of(slow))
     asked = [task for task in state.open.values() if task.kind == "train" and not state.lag(task)]
-    if asked:
+    if asked and groups:
         clients = sorted({client for task in asked for client in task.clients})
         deadline = max(state.rounds[task.group].opened_at for task in asked) + state.spec.deadline_s
         return _waiting(clients, now, state.version, deadline)
     tasks = [task for task in state.open.values() if task.kind in ("evaluate", "merge")]
     who = [f"{'the evaluation' if t.kind == 'evaluate' else 'the merge'} by {t.site or 'the pool'}" for t in tasks]
-    return _waiting(who, now, state.version, max(map(state.expires_at, tasks), default=now))
+    return _waiting(who, now, state.version, end_of(tasks))
 
 
 def in_pause(tasks: TaskState, now: float) -> Event | None:
@@ -53,13 +66,15 @@ def in_pause(tasks: TaskState, now: float) -> Event | None:
     return _waiting(who, now, tasks.version, tasks.pause.until, paused=True) if tasks.pause else None
 
 
-def with_troubles(waiting: Event | None, tasks: TaskState) -> Event | None:
+def with_troubles(waiting: Event | None, tasks: TaskState, run: str = "NAME") -> Event | None:
     """The event with all sites that cannot work until a person acts, whether the run waits for them or not."""
     if waiting is None:
         return None
     started = ((task.site, task.started_at) for task in tasks.open.values())
     working = {site for site, at in started if at is not None and waiting.at - at >= WORKING_S}
     found = {site: trouble for site, trouble in tasks.troubles.items() if site not in working}
+    needed = tasks.offline & tasks.awaited_sites(waiting.at)
+    found |= {site: Trouble(kind="absence", reason=way_out(run, tasks.version)) for site in needed}
     found |= {site: Trouble(kind="refusal", reason=reason) for site, reason in tasks.refused.items()}
     troubles = {site: trouble.model_dump() for site, trouble in found.items()}
     return waiting.model_copy(update={"facts": waiting.facts | {"troubles": troubles}})

@@ -28,6 +28,7 @@ from quorate.schemas.decisions import (
     Expired,
     Invited,
     Joined,
+    Offline,
     Paused,
     Postponed,
     Refined,
@@ -114,7 +115,10 @@ class DecisionLog:
         model = None if task.kind == "describe" else self.state.model_blobs[task.base][task.group]
         protection = self.protected.protection() if self.protected else None
         is_last = task.base == self.state.version and self.state.has_last_version()
-        return self.publisher.send(task, self.state.commit.setting, model, protection, is_last=is_last)
+        setting = self.state.commit.setting
+        if is_last and task.kind == "evaluate":
+            setting = self.versions.last_setting or setting
+        return self.publisher.send(task, setting, model, protection, is_last=is_last)
 
     # --- applying
 
@@ -135,8 +139,8 @@ class DecisionLog:
             case Retried():
                 self._retry(decision, at)
             case Stopped():
-                self.state.stopped = decision.reason
-            case Joined() | Invited() | Paused() | Postponed():
+                self.versions.stop(decision.reason, at)
+            case Joined() | Invited() | Offline() | Paused() | Postponed():
                 self._apply_to_sites(decision, at)
             case Closed() if self.refinement.is_wanted(decision):
                 self.refinement.begin(decision, at)
@@ -146,7 +150,7 @@ class DecisionLog:
                 closed, refined = self.refinement.finish(decision, at)
                 self._commit(closed, at, refined)
 
-    def _apply_to_sites(self, decision: Joined | Invited | Paused | Postponed, at: float) -> None:
+    def _apply_to_sites(self, decision: Joined | Invited | Offline | Paused | Postponed, at: float) -> None:
         state = self.state
         match decision:
             case Joined():
@@ -155,6 +159,8 @@ class DecisionLog:
                 for site in decision.sites:
                     state.invite(site, at)
                 state.journal.record("invited", at, state.version, sites=list(decision.sites))
+            case Offline():
+                state.set_offline(decision.sites, at)
             case Paused():
                 state.begin_pause(decision.sites, at, self.plan.experiment.pause_s)
                 state.journal.record("paused", at, state.version, sites=list(decision.sites), reason=decision.reason)

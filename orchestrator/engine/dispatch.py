@@ -48,6 +48,8 @@ class Dispatcher:
     def _take(self, content: Manifest | TaskFailure | Decision, at: float, *, replaying: bool) -> None:
         if isinstance(content, Manifest | TaskFailure):
             self.state.note_trouble(content)
+            if not replaying and (task := self.state.find(content)):
+                self.attendance.monitor.hear(task.site)
         if not isinstance(content, Manifest | TaskFailure):
             if replaying:
                 self._replay(content, at)

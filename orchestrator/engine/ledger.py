@@ -16,6 +16,7 @@ class Ledger:
     entries: dict[str, LedgerEntry] = field(default_factory=dict)
     staleness: dict[int, int] = field(default_factory=dict)
     revealed: dict[str, int] = field(default_factory=dict)
+    failing: set[str] = field(default_factory=set, compare=False)
 
     def count(self, clients: Iterable[str], **changes: float) -> None:
         """Change the numbers of these clients, e.g. `rejected=1`."""
@@ -23,6 +24,8 @@ class Ledger:
             entry = self.entries.get(client, _EMPTY)
             new = {name: getattr(entry, name) + change for name, change in changes.items()}
             self.entries[client] = entry.model_copy(update=new)
+            if changes.get("lost", 0) > 0 or changes.get("rejected", 0) > 0:
+                self.failing.add(client)
 
     def add_weights(self, weights: Mapping[str, float], lags: Mapping[int, int]) -> None:
         """Add the discounted weights of each client, and how many counted updates had which lag."""

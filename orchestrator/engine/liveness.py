@@ -22,6 +22,9 @@ SETTLE_S = 3.0
 LOST_AFTER = 6
 """A task is lost after this many checks in a row in which it had no heartbeat and could not be in a queue."""
 
+WORKER_GONE = "worker gone"
+"""Why a task that has lost its heartbeats is sent again."""
+
 Attempts = dict[str, OpenTask]
 """Tasks by the id of their current attempt."""
 
@@ -80,7 +83,7 @@ class LivenessMonitor:
         started = [task for id, task in attempts.items() if id in alive and task.started_at is None]
         dead = [task for task in self._without_worker(attempts, alive, now) if not self.simulator.drops(task)]
         lost = self._lost(attempts, alive)
-        return started, [(task, "worker gone") for task in dead] + [(task, "lost on the way") for task in lost]
+        return started, [(task, WORKER_GONE) for task in dead] + [(task, "lost on the way") for task in lost]
 
     def _alive(self, attempts: Attempts) -> set[str]:
         """Attempts with a heartbeat. That of a site with its own Redis user counts only for the site's tasks."""

@@ -13,7 +13,7 @@ from math import inf
 from quorate.infra.clock import VirtualClock
 from quorate.infra.runtime import Runtime
 from quorate.infra.stream import Entry
-from quorate.orchestrator.engine import awaited_clients, round_rule, validation
+from quorate.orchestrator.engine import awaited_clients, round_rule, stragglers, validation
 from quorate.orchestrator.engine.admission import Admission
 from quorate.orchestrator.engine.aggregation import Aggregation
 from quorate.orchestrator.engine.attendance import Attendance
@@ -35,7 +35,7 @@ from quorate.orchestrator.simulation.simulator import Simulator
 from quorate.orchestrator.storage.commits import Commits
 from quorate.orchestrator.storage.journal import Journal
 from quorate.orchestrator.storage.lease import RENEW_EVERY_S, Lease
-from quorate.schemas.decisions import Started, Stopped
+from quorate.schemas.decisions import ON_REQUEST, SETTLED, Started, Stopped
 from quorate.schemas.errors import BlobExists, BlobMissing
 from quorate.schemas.run_records import Commit, Event
 
@@ -74,6 +74,7 @@ class Loop:
         )
         self.liveness = LivenessMonitor(self.run, runtime.state, runtime.bus, simulator)
         self.shown_troubles: object = None
+        self.must_finish = False
 
     def load(self, commit: Commit, *, invite_again: bool = False) -> None:
         """Load the state of a commit. The next step replays what was decided after it.
@@ -97,7 +98,10 @@ class Loop:
         """Replay, if a commit was loaded; then evaluate, ask, close or listen, once. False if nothing is left to do."""
         self.replay()
         with self._adopting():
+            self._stop_if_done()
             self.scheduler.evaluate()
+            if self.state.has_last_version():
+                self.attendance.check(self.clock.now())
             if not self.state.has_last_version():
                 self.drain()
                 self._take_turn()
@@ -165,11 +169,28 @@ class Loop:
             waits.append(until)
         self._listen(min(waits))
 
+    def _stop_if_done(self) -> None:
+        """End with the current version if an operator has asked for that, or if the model has just settled."""
+        state = self.state
+        if state.pause:
+            self._check_finish_flag()
+        if self.must_finish and state.stopped != ON_REQUEST:
+            return self._stop(ON_REQUEST)
+        if not self.spec.tolerance or state.has_last_version() or any(r.batches for r in state.rounds.values()):
+            return
+        if not state.accepted and stragglers.has_settled(state, self.scheduler.away(), self.clock.now()):
+            self._stop(SETTLED)
+
+    def _check_finish_flag(self) -> None:
+        self.must_finish = self.runtime.state.flagged(self.run, "finish")
+
     def _why_stop(self) -> str:
         """Why the current version should be the last one; else empty."""
         evaluate = self.plan.experiment.evaluate
         if evaluate.patience:
-            return validation.why_stop(self.state.judged(), evaluate)
+            reason = validation.why_stop(self.state.judged(), evaluate)
+            may_stop = reason and stragglers.all_have_counted(self.state, self.scheduler.away(), self.clock.now())
+            return reason if may_stop else ""
         return self.protected.why_stop() if self.protected else ""
 
     def _stop(self, reason: str) -> None:
@@ -202,7 +223,11 @@ class Loop:
         """
         if self.spec.refill == "at_close" and self.scheduler.train(group):
             return None
-        progress = replace(self.state.progress(group), next_return=self.scheduler.next_return(group))
+        progress = replace(
+            self.state.progress(group),
+            next_return=self.scheduler.next_return(group),
+            awaited_until=stragglers.awaited_until(self.state, group, self.clock.now()),
+        )
         verdict = round_rule.decide(self.scheduler.round_numbers(group, progress), progress, self.clock.now())
         if isinstance(verdict, round_rule.Wait | round_rule.Retry) and self.scheduler.train(group):
             return None
@@ -229,7 +254,8 @@ class Loop:
             self._check_health()
         elif self.shown_troubles != (self.state.troubles, self.state.refused):  # short rounds never get a check
             self._show_waiting()
-        until = min(until, self.attendance.send_postponed(self.clock.now()))
+        now = self.clock.now()
+        until = min(until, self.attendance.send_postponed(now), self.attendance.monitor.next_check(now))
         wake = min(until, self.state.held.next_due(), inf if self.virtual else self.clock.now() + RENEW_EVERY_S)
         for entry in self.runtime.stream.read(self.run, self.state.cursor, wake):
             self._take(entry)
@@ -254,13 +280,14 @@ class Loop:
             self.decisions.decide(Started(version=self.state.version, task_ids=tuple(task.task_id for task in started)))
         for task, reason in lost:
             self.attendance.ask_again(task, reason, now)
+        self._check_finish_flag()
         self._show_waiting()
 
     def _show_waiting(self) -> None:
         self.shown_troubles = dict(self.state.troubles), dict(self.state.refused)
         if not self.virtual:
-            waiting = awaited_clients.in_round(self.state, self.clock.now())
-            self.journal.announce(awaited_clients.with_troubles(waiting, self.state))
+            waiting = awaited_clients.in_round(self.state, self.clock.now(), self.attendance.monitor.offline_at)
+            self.journal.announce(awaited_clients.with_troubles(waiting, self.state, self.run))
 
     # --- housekeeping
 
@@ -268,6 +295,7 @@ class Loop:
         """Delete what is no longer needed now that a version is committed. Raises LeaseLost."""
         cursor = self.state.cursor  # renewing the lease may set it back
         self.liveness.renew(self.state, self.lease)
+        self._check_finish_flag()
         self.state.garbage.collect(self.commits.blobs, self.state.commit)
         self.admission.forget()
         self.publisher.delete_documents(lambda id_: id_ not in self.state.open and id_ not in self.state.expired)

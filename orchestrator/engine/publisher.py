@@ -93,7 +93,8 @@ class Publisher:
         evaluation brings a site its model, so it can be done for a week, which is the longest that S3 grants.
         """
         begun = WEEK_S if is_last and task.site and task.kind == "evaluate" else self._ttl(task.kind)
-        ttl = begun if task.kind in STARTING else begun + self.experiment.rounds.deadline_s
+        deadline_s = self.experiment.rounds.slow_task_s if task.site else self.experiment.rounds.deadline_s
+        ttl = begun if task.kind in STARTING else begun + deadline_s
         inputs = {"model": model} | task.inputs
         return Task(
             run=self.run, task_id=task.task_id, attempt=task.attempt, kind=task.kind, base=task.base, group=task.group,
@@ -101,7 +102,7 @@ class Publisher:
             setting=readable(self.blobs, setting, begun),
             inputs={name: readable(self.blobs, blob, ttl) for name, blob in inputs.items() if blob},
             outputs=self._outputs(task, ttl), seed=self.experiment.seed, stacked=task.stacked,
-            deadline_s=self.experiment.start_s if task.kind in STARTING else self.experiment.rounds.deadline_s,
+            deadline_s=self.experiment.start_s if task.kind in STARTING else deadline_s,
         )  # fmt: skip
 
     def _slot(self, task: OpenTask, client: str, ttl: float) -> ClientSlot:

@@ -16,6 +16,8 @@ class Progress:
     opened_at: when this version opened, or was last retried. next_expiry: when the next task in flight expires.
     next_return: when the next absent client that could be asked comes back; infinity if there is none.
     clients_needed: how many more clients the aggregator needs, however many updates there are.
+    offline: those of the clients in flight whose sites are offline.
+    awaited_until: until when slow clients keep the round open (see `stragglers`); None if none does.
     """
 
     accepted_at: tuple[float, ...]
@@ -25,6 +27,8 @@ class Progress:
     next_expiry: float = inf
     next_return: float = inf
     clients_needed: int = 0
+    offline: int = 0
+    awaited_until: float | None = None
 
     @property
     def accepted(self) -> int:
@@ -67,14 +71,16 @@ def quorum_at(spec: Rounds, progress: Progress) -> float | None:
 
 def decide(spec: Rounds, progress: Progress, now: float) -> Verdict:
     """What to do now: the first line of the table in docs/rounds.md that applies."""
-    reached, all_answered = quorum_at(spec, progress), progress.in_flight == 0
+    if progress.awaited_until is not None:
+        return Wait(min(progress.awaited_until, progress.next_expiry))
+    reached, all_answered = quorum_at(spec, progress), progress.in_flight <= progress.offline
     deadline, grace_end = progress.opened_at + spec.deadline_s, inf if reached is None else reached + spec.grace_s
     if reached is not None and (all_answered or spec.refill == "at_arrival" or now >= grace_end):
         return Close()
     if all_answered or now >= deadline:
         if progress.accepted >= spec.floor and not progress.clients_needed:
             return Close()
-        if now >= deadline or progress.next_return == inf:
+        if now >= deadline or (not progress.in_flight and progress.next_return == inf):
             return Retry()
     return Wait(min(deadline, progress.next_expiry, progress.next_return, grace_end))
 

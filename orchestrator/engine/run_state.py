@@ -32,7 +32,7 @@ class RunState(TaskState):
     model: the tensors of the open version. model_blobs: where the models lie that tasks may start from, by version and
     group. latest: the last counted update of each client, for aggregators and methods that need it.
     stopped: why the run ends at the current version, before its last one; else empty.
-    own_models: those that sites have sent, by client (`_comparisons`).
+    own_models: those that sites have sent, by client (`_comparisons`). changes: as in a commit.
     journal: the events since the last commit.
     """
 
@@ -41,6 +41,7 @@ class RunState(TaskState):
     ledger: Ledger = field(default_factory=Ledger)
     private: dict[str, BlobRef] = field(default_factory=dict)
     own_models: dict[str, BlobRef] = field(default_factory=dict)
+    changes: dict[str, float] = field(default_factory=dict)
     validation: Validation = field(default_factory=Validation)
     stopped: str = ""
     least: int = 1
@@ -63,28 +64,33 @@ class RunState(TaskState):
         self.model_blobs, self.latest, self.garbage = dict(commit.models), dict(commit.table), Garbage()
         self.version, self.seq, self.validation, self.stopped = commit.version, commit.seq, commit.validation, ""
         self.private, self.refused, self.pause, self.excuses = dict(commit.private), dict(commit.refused), None, {}
-        self.own_models = dict(commit.own_models)
+        self.own_models, self.changes = dict(commit.own_models), dict(commit.changes)
+        self.offline = frozenset(commit.offline)
         self.closing = {refining.group: refining for refining in commit.refining}
         self.roster = groups.Roster.of(commit.descriptions, commit.assignment, models)
         self.rounds = {group: commit.rounds.get(group, fresh) for group in models}
         self.open, self.held = TimerQueue(self.expires_at), TimerQueue(self.admissible_at)
         self.open.update({task.task_id: task for task in commit.open})
-        self.held.update({h.manifest.task_id: h for h in commit.held})
+        for held in commit.held:
+            self.hold(held)
         self.expired, self.finished = {task.task_id: task for task in commit.expired}, dict(commit.finished)
         self.accepted, self.seen = {(a.task_id, a.client): a for a in commit.accepted}, set(commit.seen)
         self.ledger = Ledger(
             self.ledger.max_updates, dict(commit.ledger), dict(commit.staleness), dict(commit.revealed)
         )
+        self.ledger.failing = set(commit.failing)
 
     def dump(self) -> dict[str, Any]:
         """The fields of a commit that hold tasks and clients, right after a version has opened."""
+        failing = self.ledger.failing if self.spec.min_updates or self.spec.tolerance else ()  # others do not use it
         return {
             "version": self.version, "seq": self.seq, "open": tuple(self.open.values()), "rounds": self.rounds,
             "expired": tuple(self.expired.values()), "held": tuple(self.held.values()), "finished": self.finished,
             "seen": tuple(sorted(self.seen)), "ledger": self.ledger.entries, "private": self.private,
             "staleness": self.ledger.staleness, "revealed": self.ledger.revealed, "refused": self.refused,
             "accepted": tuple(self.accepted.values()), "refining": tuple(self.closing.values()),
-            "validation": self.judged(), "own_models": self.own_models,
+            "validation": self.judged(), "own_models": self.own_models, "changes": self.changes,
+            "offline": tuple(sorted(self.offline)), "failing": tuple(sorted(failing)),
         }  # fmt: skip
 
     # --- questions
@@ -136,6 +142,7 @@ class RunState(TaskState):
     def progress(self, group: str = ALL) -> Progress:
         """The numbers that the round rule asks for."""
         current, accepted = self.rounds[group], [a for a in self.accepted.values() if a.group == group]
+        offline = [task for task in self.training_tasks() if task.site in self.offline] if self.offline else []
         return Progress(
             accepted_at=tuple(sorted([a.at for a in accepted])),
             asked=current.asked,
@@ -143,6 +150,7 @@ class RunState(TaskState):
             opened_at=current.opened_at,
             next_expiry=self.open.next_due(),
             clients_needed=max(0, self.fewest_clients(group) - len({a.client for a in accepted})),
+            offline=sum(len(task.clients) for task in offline if task.group == group),
         )
 
     def judged(self) -> Validation:
@@ -298,6 +306,14 @@ class RunState(TaskState):
             name = f"v{self.version}-invite-{site}"
             self.open[name] = OpenTask(task_id=name, kind="describe", base=0, clients=(), site=site, asked_at=at)
 
+    def set_offline(self, sites: Collection[str], at: float) -> None:
+        """Note and record which sites are offline. A site that is back is not blamed for the tasks that it has lost."""
+        for site in sorted(self.offline.symmetric_difference(sites)):
+            self.journal.record("offline" if site in sites else "online", at, self.version, site=site)
+        back = self.offline.difference(sites)
+        self.ledger.failing -= {client for client, site in self.roster.sites.items() if site in back}
+        self.offline = frozenset(sites)
+
     def add_site(self, found: Description) -> None:
         """Let the clients of a site that joined after version 0 take part."""
         self.commit = self.commit.model_copy(update={"descriptions": (*self.commit.descriptions, found)})
@@ -334,4 +350,5 @@ class RunState(TaskState):
         if result.private is not None and self.private.get(result.client) == task.private.get(result.client):
             self.private[result.client] = result.private  # a late answer to an older state must not undo it
         self.ledger.count((result.client,), **({"late": 1} if self.lag(task) else {"accepted": 1}))
+        self.ledger.failing.discard(result.client)
         return accepted

@@ -15,6 +15,7 @@ from quorate.orchestrator.engine.decision_log import DecisionLog
 from quorate.orchestrator.engine.round_rule import Progress
 from quorate.orchestrator.engine.run_state import RunState
 from quorate.orchestrator.engine.stacks import may_stack
+from quorate.orchestrator.engine.stragglers import slow_sites
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.simulation.simulator import Simulator
 from quorate.orchestrator.storage import keys
@@ -36,13 +37,13 @@ class Scheduler:
     def __init__(self, plan: Plan, state: RunState, decisions: DecisionLog, clock: Clock, simulator: Simulator) -> None:
         self.plan, self.state, self.decisions = plan, state, decisions
         self.clock, self.simulator, self.spec = clock, simulator, plan.experiment.rounds
-        self.evaluated = (-1, 0)
+        self.evaluated = (-1, 0, False)
 
     def train(self, group: str) -> bool:
         """Ask free clients of a group to train, if there are free slots. Returns whether it has asked."""
         if not (budget := self.state.budget(group)):
             return False
-        free, away = self.state.free_clients(group), self._away()
+        free, away = self.state.free_clients(group), self.away()
         there = [client for client in free if client not in away]
         if not there and (self.spec.refill == "at_arrival" or self.next_return(group) < inf):
             return False
@@ -55,7 +56,7 @@ class Scheduler:
 
     def next_return(self, group: str) -> float:
         """When the next absent client of a group that could be asked comes back; infinity if there is none."""
-        away = self._away()
+        away = self.away()
         free = self.state.free_clients(group) if away and self.state.budget(group) else []
         return min((away[client] for client in free if client in away), default=inf)
 
@@ -70,14 +71,20 @@ class Scheduler:
     def evaluate(self) -> None:
         """Ask for an evaluation of the current version, if it is due and not asked yet. The run goes on meanwhile.
 
-        Sites get the last version even if they do not evaluate it.
+        Sites get the last version even if they do not evaluate it. With `min_updates`, slow ones skip those between.
         """
         spec, version, is_last = self.plan.experiment.evaluate, self.state.version, self.state.has_last_version()
-        wanted = (version, len(self.state.commit.descriptions))  # a late site is evaluated too
+        wanted = (version, len(self.state.commit.descriptions), is_last)  # a late site is evaluated too
         is_due = version == 0 or (is_last and spec.final) or (spec.every and version % spec.every == 0)
         if wanted == self.evaluated or not (is_due or (self.plan.experiment.sites and is_last)):
             return
         tasks = evaluation_tasks(self.state, self.state.commit, self.clock.now())
+        if self.spec.min_updates and version and not is_last and not self.plan.experiment.may_end_anywhere:
+            slow = slow_sites(self.state)
+            tasks = tuple(task for task in tasks if task.site not in slow)
+        if self.state.stopped and version < self.spec.versions and not self.plan.experiment.may_end_anywhere:
+            # The version may have been evaluated already, but without what only the last evaluation measures.
+            tasks = tuple(task.model_copy(update={"task_id": f"{task.task_id}.last"}) for task in tasks)
         if is_due:
             first = self._first_models if version else {}
             tasks = tuple(with_models(task, self.state, self.plan.experiment, first) for task in tasks)
@@ -123,7 +130,8 @@ class Scheduler:
                 reasons[facts.reason] += 1
         return f"; the reason most often given: {reasons.most_common(1)[0][0][:300]}" if reasons else ""
 
-    def _away(self) -> dict[str, float]:
+    def away(self) -> dict[str, float]:
+        """The simulated clients that are absent, and when each comes back."""
         return self.simulator.away(self.state.roster.sites, self.clock.now())
 
     def _pick(self, free: list[str], budget: int, group: str) -> list[str]:

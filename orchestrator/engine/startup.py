@@ -102,7 +102,7 @@ class Startup:
             descriptions=descriptions, open=self.missing, models={0: models}, assignment=dict(state.assignment),
             cursor=self.tasks.cursor, selector=self.plan.selector.dump(), refused=self.tasks.refused,
             server=self.commits.put_model(0, state.server) if state.server else None,
-            journal=self.commits.put_journal(0, self.journal.events),
+            journal=self.commits.put_journal(0, self.journal.events), offline=tuple(sorted(self.tasks.silent_sites())),
         )  # fmt: skip
         try:
             return self.commits.write(commit)
@@ -157,6 +157,7 @@ class Startup:
             needs=lambda absent: self._needs(self._described(asked).fitting, absent),
             has_plenty=lambda: self._has_quorum(self._described(asked).fitting),
             is_doomed=lambda absent: self._is_doomed(self._described(asked).fitting, absent),
+            awaits_offline=lambda: self._awaits_classes(self._described(asked).fitting),
         )
         return asked
 
@@ -205,6 +206,15 @@ class Startup:
         knows_classes = agree or experiment.model.classes is not None or not FEWEST_CLASSES[experiment.objective]
         has_quorum = self._active_clients(descriptions) >= experiment.rounds.quorum
         return has_quorum and knows_classes and not needs_all_sites(self.plan)
+
+    def _awaits_classes(self, descriptions: Collection[Description]) -> bool:
+        """Whether the sites differ in their classes, so that an offline one may have a class that it cannot add later.
+
+        An experiment with `min_updates` does not wait for that.
+        """
+        experiment = self.plan.experiment
+        differ = len({classes_of([d]) for d in descriptions}) > 1
+        return differ and experiment.model.classes is None and not experiment.rounds.min_updates
 
     def agree(self, descriptions: tuple[Description, ...]) -> Setting:
         """The classes and the backbone of the run. Raises RunFailed if there is no common one."""
@@ -267,7 +277,8 @@ class Startup:
         """Let the workers fill their caches. Sites wait only briefly for a pool without workers."""
 
         def only_pool_is_left() -> bool:
-            return bool(self.plan.experiment.sites) and not any(task.site for task in self.tasks.open.values())
+            sites = {task.site for task in self.tasks.open.values() if task.site}
+            return bool(self.plan.experiment.sites) and sites <= self.tasks.offline
 
         needs = partial(self._needs, descriptions)
         ask = partial(self.tasks.ask, setting=setting, needs=needs, has_plenty=only_pool_is_left)

@@ -7,10 +7,11 @@ from functools import cached_property
 from quorate.infra.runtime import Runtime
 from quorate.orchestrator.engine import awaited_clients
 from quorate.orchestrator.engine.events import read, record_postponed
-from quorate.orchestrator.engine.liveness import LivenessMonitor
+from quorate.orchestrator.engine.liveness import WORKER_GONE, LivenessMonitor
 from quorate.orchestrator.engine.publisher import OUTPUTS, Publisher
 from quorate.orchestrator.engine.registration import OTHER_VERSION, is_refusal, postponed, refusal
 from quorate.orchestrator.engine.senders import why_foreign
+from quorate.orchestrator.engine.site_monitor import SiteMonitor
 from quorate.orchestrator.engine.task_state import ATTEMPTS, TaskState
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.privacy import key_holder_client
@@ -20,6 +21,7 @@ from quorate.orchestrator.storage.lease import RENEW_EVERY_S, Lease
 from quorate.orchestrator.storage.outages import rule_out_outage
 from quorate.schemas.decisions import Resent
 from quorate.schemas.events import Trouble
+from quorate.schemas.experiment import START_S
 from quorate.schemas.messages import BlobRef, Manifest, TaskFailure
 from quorate.schemas.privacy import Protection
 from quorate.schemas.run_records import OpenTask
@@ -44,6 +46,17 @@ class StartupTasks(TaskState):
         self.run, self.clock, self.start_s = lease.run, runtime.bus.clock, plan.experiment.start_s
         self.publisher = Publisher(self.run, plan.experiment, runtime.blobs, runtime.bus)
         self.failures: defaultdict[str, list[float]] = defaultdict(list)
+        self.monitor = SiteMonitor(runtime.state, self._silence_s())
+
+    def _silence_s(self) -> float:
+        """How long a site may be offline: a deadline, unless the experiment has chosen how long to wait for it."""
+        if self.start_s != START_S:
+            return self.start_s
+        return self.spec.deadline_s if self.spec.min_updates else max(self.spec.deadline_s, ABSENT_S)
+
+    def silent_sites(self) -> set[str]:
+        """The sites that owe an answer and have no worker."""
+        return self.monitor.silent_since.keys() - self.monitor.claimed
 
     def ask(
         self,
@@ -53,23 +66,28 @@ class StartupTasks(TaskState):
         needs: Callable[[Collection[str]], bool] = lambda _: False,
         has_plenty: Callable[[], bool] = lambda: False,
         is_doomed: Callable[[Collection[str]], bool] = lambda _: False,
+        awaits_offline: Callable[[], bool] = lambda: False,
     ) -> dict[str, Manifest | str]:
         """Send tasks and return their answers. Tasks whose answer is in the stream already are not sent.
 
-        needs: whether the run must pause after `start_s` for these silent sites.
+        needs: whether the run must pause for these sites, which are offline or silent after `start_s`.
         has_plenty: whether the answers so far are so good that absent sites get only ABSENT_S.
         is_doomed: whether they are so bad that these silent sites cannot save the run.
+        awaits_offline: whether even offline sites get all of `start_s`.
         """
         self.answers: dict[str, Manifest | str] = {}
         self.given_up, self.expired, self.setting = list[str](), {}, setting
+        self.awaits_offline = awaits_offline
         self.open.clear()
         self.open.update({task.task_id: task for task in asked})
         self._listen(self.clock.now())
+        end = self.clock.now() + self.start_s
         self._wait(self.start_s, has_plenty, is_doomed)
         silent = self._open_sites() - {task.site for task in asked if task.task_id in self.answers}
-        if silent and self.plan.experiment.pause_s and needs(silent):
-            self._pause(silent, needs)
-            self._wait(min(self.start_s, ABSENT_S), has_plenty, is_doomed)
+        pause_s = self.plan.experiment.pause_s + max(0.0, end - self.clock.now())
+        if silent and pause_s and needs(silent):
+            self._pause(silent, needs, pause_s)
+            self._wait(max(end - self.clock.now(), min(self.start_s, ABSENT_S)), has_plenty, is_doomed)
         return self.answers
 
     def _wait(
@@ -77,6 +95,8 @@ class StartupTasks(TaskState):
     ) -> None:
         began = self.clock.now()
         while self.open and (now := self.clock.now()) < began + seconds:
+            if all(task.site in self.offline for task in self.open.values()) and not self.awaits_offline():
+                return
             is_idle = all(task.started_at is None for task in self.open.values())
             if now >= began + ABSENT_S and is_idle and has_plenty():
                 return
@@ -84,14 +104,16 @@ class StartupTasks(TaskState):
                 return
             self._take_turn(began + seconds)
 
-    def _pause(self, silent: set[str], needs: Callable[[Collection[str]], bool]) -> None:
+    def _pause(self, silent: set[str], needs: Callable[[Collection[str]], bool], pause_s: float) -> None:
         """Wait while the run needs those of these sites that have open tasks, at most for `pause_s`."""
-        pause = self.begin_pause(silent, self.clock.now(), self.plan.experiment.pause_s)
+        pause = self.begin_pause(silent, self.clock.now(), pause_s)
         reason = awaited_clients.pause_reason(self, silent, {})
         self.journal.record("paused", pause.since, 0, sites=sorted(silent), reason=reason)
         while (absent := silent & self._open_sites()) and needs(absent) and self.clock.now() < pause.until:
             self._take_turn(pause.until)
         self.end_pause()
+        self.monitor.restart(self.offline, self.clock.now())  # the outage may be over for the others too
+        self.offline = frozenset()
         if (now := self.clock.now()) < pause.until:
             self.journal.record("resumed", now, 0, seconds=now - pause.since)
 
@@ -104,7 +126,7 @@ class StartupTasks(TaskState):
             self._check_health(now)
             paused = awaited_clients.in_pause(self, now)
             waiting = paused or awaited_clients.at_start(self.open.values(), now, until, self.excuses)
-            self.journal.announce(awaited_clients.with_troubles(waiting, self))
+            self.journal.announce(awaited_clients.with_troubles(waiting, self, self.run))
         due = self.unsent(now)
         self.mark_sent([t.task_id for t in due if self.publisher.send(t, self.setting, None, self._protection)])
         self._listen(min(until, now + RENEW_EVERY_S))
@@ -121,6 +143,8 @@ class StartupTasks(TaskState):
         for task in started:
             self.mark_started(task.task_id, now)
         for task, reason in lost:
+            if reason == WORKER_GONE:
+                self.monitor.suspect(task.site)
             self._retry(task, reason)
 
     def _listen(self, until: float) -> None:
@@ -130,12 +154,18 @@ class StartupTasks(TaskState):
             content = read(entry, self.journal, 0)
             if reason := why_foreign(entry, content, self):
                 self.journal.record_ignored(entry.at, 0, reason)
-            elif isinstance(content, Manifest):
-                self.note_trouble(content)
-                self._take_manifest(content, entry.at)
-            elif isinstance(content, TaskFailure):
-                self.note_trouble(content)
-                self._take_failure(content, entry.at)
+            elif isinstance(content, Manifest | TaskFailure):
+                self._take(content, entry.at)
+        self.offline = self.monitor.check(self, self.clock.now())
+
+    def _take(self, answer: Manifest | TaskFailure, at: float) -> None:
+        self.note_trouble(answer)
+        if task := self.find(answer):
+            self.monitor.hear(task.site)
+        if isinstance(answer, Manifest):
+            self._take_manifest(answer, at)
+        else:
+            self._take_failure(answer, at)
 
     def _take_manifest(self, manifest: Manifest, at: float) -> None:
         task = self.open.get(manifest.task_id)

@@ -39,7 +39,7 @@ class TaskState:
     held: manifests that have arrived and are not admitted yet, by task.
     closing: the groups whose rounds are closed and whose merged models workers refine, the first closed first. Their
     updates are held meanwhile.
-    excuses: why open tasks were postponed. refused: why sites do not take part.
+    excuses: why open tasks were postponed. refused: why sites do not take part. offline: see `site_monitor`.
     troubles: by site, what its last answer has shown that its owner must do. They are only displayed.
     cursor: the last entry of the stream that was taken in.
     """
@@ -58,6 +58,7 @@ class TaskState:
     pause: Pause | None = None
     excuses: dict[str, str] = field(default_factory=dict, compare=False)
     refused: dict[str, str] = field(default_factory=dict)
+    offline: frozenset[str] = frozenset()
     troubles: dict[str, Trouble] = field(default_factory=dict, compare=False)
 
     def __post_init__(self) -> None:
@@ -121,7 +122,7 @@ class TaskState:
         if task.kind == "describe":  # a site may come at any time
             return inf
         if task.started_at is not None:
-            return task.started_at + self.spec.deadline_s
+            return task.started_at + self._time_limit(task)
         due = task.asked_at + self.spec.task_ttl_s
         return max(due, self.pause.until) if self.pause and task.site in self.pause.sites else due
 
@@ -129,7 +130,18 @@ class TaskState:
         """Why a task has expired, for the journal."""
         if task.started_at is None:
             return f"deadline: no worker has begun it within {self.spec.task_ttl_s:g} s"
-        return overdue(self.spec.deadline_s)
+        return overdue(self._time_limit(task))
+
+    def _time_limit(self, task: OpenTask) -> float:
+        """The seconds that a started task has. A simulated client is working while its answer is held back."""
+        return self.spec.slow_task_s if task.site or task.task_id in self.held else self.spec.deadline_s
+
+    def hold(self, held: Held) -> None:
+        """Keep an answer until it may be admitted."""
+        task_id = held.manifest.task_id
+        self.held[task_id] = held
+        if self.spec.min_updates:
+            self._update(task_id)  # its time limit has changed
 
     def admissible_at(self, held: Held) -> float:
         """When a manifest may be admitted.
@@ -254,7 +266,7 @@ class TaskState:
         """Whether the task was asked before."""
         return task_id in self.open or task_id in self.expired or task_id in self.finished
 
-    def find(self, manifest: Manifest) -> OpenTask | None:
+    def find(self, manifest: Manifest | TaskFailure) -> OpenTask | None:
         """The open or expired task that a manifest answers; None if it is unknown, too old, or was answered before."""
         return self.open.get(manifest.task_id) or self.expired.get(manifest.task_id)
 

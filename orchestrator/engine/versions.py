@@ -19,7 +19,9 @@ from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.storage import keys
 from quorate.orchestrator.storage.cleanup import temporary
 from quorate.orchestrator.storage.commits import KEEP_EVERY, Commits
+from quorate.schemas.base import canonical
 from quorate.schemas.decisions import Closed
+from quorate.schemas.experiment import Setting
 from quorate.schemas.messages import BlobRef
 from quorate.schemas.run_records import Accepted, Commit
 from quorate.workers.method import State
@@ -27,7 +29,7 @@ from quorate.workers.method import State
 
 @dataclass(eq=False)
 class Versions:
-    """From one commit to the next."""
+    """From one commit to the next. last_setting: for the last evaluation, if the run has stopped early."""
 
     plan: Plan
     commits: Commits
@@ -38,6 +40,7 @@ class Versions:
 
     def __post_init__(self) -> None:
         self.spec = self.plan.experiment.rounds
+        self.last_setting: BlobRef | None = None
 
     def load(self, commit: Commit) -> None:
         """Load the state of a commit. Raises BlobError."""
@@ -48,6 +51,7 @@ class Versions:
         self.state.garbage.mark(temporary(commit))
         self.introduce_clients()
         self.admission.forget()
+        self.last_setting = None
         self.state.journal.events.clear()
         asked = {client: task.task_id for task in commit.open if task.kind == "train" for client in task.clients}
         accepted = [(a.client, a.task_id, a.base) for a in commit.accepted]
@@ -71,11 +75,12 @@ class Versions:
         state.model = refined or self.aggregation.merge(counted)
         if self.plan.aggregator.recalls or self.plan.method.traits.ensembles:
             state.latest |= {a.client: a for a in counted}
+        change = self._note_change(before, counted)
         merged = time.perf_counter()
         self._inform_selector(before, counted, closed, at)
         stored = self._store_models(before, closed)
         changed = self._changed_groups(closed, stored)
-        self._record_closing(counted, closed, at, {"changed": sorted(changed), **waited})
+        self._record_closing(counted, closed, at, {"changed": sorted(changed), **waited, **change})
         self._open_round(closed, stored, changed, at)
         if state.joint_start and state.version == 1:
             increments.end_joint_start(state, at)
@@ -86,6 +91,25 @@ class Versions:
         state.adopt(self.commits.write(self._snapshot(counted, closed, at)))
         spent = {"fold_s": merged - began, "commit_s": time.perf_counter() - merged}
         self.state.journal.record("committed", at, state.version, **spent)
+
+    def stop(self, reason: str, at: float) -> None:
+        """Make the current version the last one, and store a setting that tells workers of any release so."""
+        state = self.state
+        state.stopped = reason
+        state.end_pause()
+        state.journal.record("stopped", at, state.version, reason=reason)
+        setting = Setting.model_validate_json(self.commits.blobs.get(state.commit.setting))
+        rounds = setting.experiment.rounds.model_copy(update={"versions": state.version})
+        experiment = setting.experiment.model_copy(update={"rounds": rounds})
+        self.last_setting = self.commits.put_setting(canonical(setting.model_copy(update={"experiment": experiment})))
+
+    def _note_change(self, before: State, counted: list[Accepted]) -> dict[str, float]:
+        """Measure how far a merge has moved the model, if the run ends by that. Returns the fact for the journal."""
+        change = self.aggregation.change(before, counted) if self.spec.tolerance else None
+        if change is None:
+            return {}
+        self.state.changes |= {a.client: change for a in counted}
+        return {"change": change}
 
     def _waited(self, closed: Closed, at: float) -> dict[str, float]:
         """How long the round was open, and how long until its quorum. A retry does not start it again."""

@@ -54,8 +54,8 @@ def can_use_all_labels(experiment: Experiment, traits: Traits) -> bool:
 def fitting_rounds(experiment: Experiment, traits: Traits, aggregator: Aggregator, is_chosen: IsChosen) -> Rounds:
     """The rounds, with the staleness and the numbers of clients that method and aggregator need."""
     rounds, changes = experiment.rounds, dict[str, Any]()
-    if (traits.incremental or traits.clips) and rounds.model_fields_set.isdisjoint(COUNTS):
-        changes |= _asking_all(experiment)
+    if rounds.model_fields_set.isdisjoint(COUNTS):
+        rounds = _with_fitting_counts(experiment, traits)
     if traits.incremental and "max_staleness" not in rounds.model_fields_set:
         changes["max_staleness"] = INCREMENTAL_STALENESS
     if rounds.max_staleness and not (traits.discounted and aggregator.discounts) and not is_chosen("rounds.staleness"):
@@ -73,12 +73,34 @@ def fitting_codec(experiment: Experiment, traits: Traits, is_chosen: IsChosen, *
     return experiment.codec if traits.lossy or lossless or is_chosen("codec") else Choice(name="raw")
 
 
-def _asking_all(experiment: Experiment) -> dict[str, int]:
+def counts_for(clients: int, least: int = 1, *, spares_one: bool = True) -> dict[str, int]:
+    """The counts that ask all clients: a quorum of three quarters, and a floor of half of them, but at least `least`.
+
+    spares_one: two or three clients do not wait for their slowest either, unless the floor needs it.
+    """
+    floor, quorum = min(clients, max(least, ceil(clients / 2))), ceil(0.75 * clients)
+    if spares_one:
+        quorum = max(floor, min(quorum, clients - 1))
+    return {"in_flight": clients, "quorum": quorum, "floor": floor}
+
+
+def _with_fitting_counts(experiment: Experiment, traits: Traits) -> Rounds:
+    """The rounds of an experiment that sets no counts."""
+    rounds, sites = experiment.rounds, len(experiment.sites or ())
+    spares_one = bool(rounds.min_updates) and not experiment.privacy
+    if traits.incremental or traits.clips or (sites and spares_one):
+        return rounds.model_copy(update=_asking_all(experiment, spares_one=spares_one))
+    if 0 < sites <= rounds.floor and not experiment.is_protected:  # the round rule limits the quorum by itself
+        return with_default(rounds, "floor", max(1, sites - 1))
+    return rounds
+
+
+def _asking_all(experiment: Experiment, *, spares_one: bool) -> dict[str, int]:
     """The counts that ask all clients. If only the data tell their number, a round waits for all until its deadline."""
     least, clients = 3 if experiment.secure_aggregation else 1, _number_of_clients(experiment)
     if not clients:
         return {"in_flight": MAX_IN_FLIGHT, "quorum": MAX_IN_FLIGHT, "floor": least}
-    return {"in_flight": clients, "quorum": ceil(0.75 * clients), "floor": min(clients, max(least, ceil(clients / 2)))}
+    return counts_for(clients, least, spares_one=spares_one)
 
 
 def _number_of_clients(experiment: Experiment) -> int | None:

@@ -12,7 +12,7 @@ from quorate.schemas.events import Trouble
 COORDINATOR, HERE = "the coordinator", "this site"
 """Who may have to act, besides the sites. No site has a space in its name."""
 
-Kind = Literal["approval", "disk", "refusal", "upgrade"]
+Kind = Literal["absence", "approval", "disk", "refusal", "upgrade"]
 
 
 @dataclass(frozen=True)
@@ -51,6 +51,7 @@ def release_of(version: str) -> tuple[int, int] | None:
 
 def _cure(run: str, site: str, trouble: Trouble) -> Action:
     texts = {
+        "absence": f"start the site, because run {run} waits for it; or {trouble.reason}",
         "approval": f"approve or refuse run {run} with `quorate approve`",
         "disk": f"make room on the disk: tasks of run {run} fail",
         "refusal": f"talk to {site}, which takes no part in run {run}: {one_line(trouble.reason)}",

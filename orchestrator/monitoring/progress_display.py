@@ -180,6 +180,12 @@ class ProgressDisplay(LiveDisplay):
             case events.PausedEvent():
                 has_begun = self.totals.counts["described"]
                 self._tell(f"{self._open_version(event) if has_begun else version} paused: {facts.reason}")
+                self._tell(events.way_out(self.run, event.version))
+            case events.OfflineEvent():
+                self._tell(f"{version} {facts.site} is offline")
+            case events.StoppedEvent():
+                self._tell(f"{version} this is the last version, because {facts.reason}")
+                self.versions = event.version
             case events.ResumedEvent():
                 self._tell(f"{version} going on after a pause of {duration(facts.seconds)}")
             case events.RetriedEvent():

@@ -6,6 +6,7 @@ import signal
 import sys
 import threading
 import time
+from collections.abc import Callable
 from pathlib import Path
 from typing import TYPE_CHECKING, BinaryIO
 
@@ -96,12 +97,12 @@ def _end_with_service() -> None:
     os._exit(1)
 
 
-def _pass_on_cancellation(job: Job) -> None:
-    """Wait until the job is cancelled, and then tell the loop through its state store."""
+def _pass_on(job: Job, flag: str, is_requested: Callable[[], bool]) -> None:
+    """Wait for a request in the spool, and then tell the loop through a flag in its state store."""
     while True:
         with contextlib.suppress(QuorateError, OSError):
-            if job.is_cancelled():
-                return connect_state(settings.read()).flag(job.name, "cancel")
+            if is_requested():
+                return connect_state(settings.read()).flag(job.name, flag)
         time.sleep(POLL_S)
 
 
@@ -113,7 +114,8 @@ def main(folder: str) -> int:
     logs.setup("error")  # the journal has the warnings of a worker in this process
     try:
         with job.as_loop():
-            threading.Thread(target=_pass_on_cancellation, args=(job,), daemon=True).start()
+            for request in (("cancel", job.is_cancelled), ("finish", job.is_finishing)):
+                threading.Thread(target=_pass_on, args=(job, *request), daemon=True).start()
             return run(job)
     except KeyboardInterrupt:
         return OUTAGE

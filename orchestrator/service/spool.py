@@ -1,8 +1,9 @@
-"""The folder through which `submit`, `watch`, `cancel` and `runs` talk to the service. It holds no secret.
+"""The folder through which `submit`, `watch`, `finish`, `cancel` and `runs` talk to the service. It holds no secret.
 
 service.lock, service.json    locked while the service runs; what it says of itself
 runs/<run>/submission.json    what was submitted last
 runs/<run>/cancelled          the id of a submission that is to stop
+runs/<run>/finishing          the id of one that is to score its last version and end
 runs/<run>/loop.lock          locked while a loop runs; loop.log has its output
 runs/<run>/events.jsonl       the events of all its loops; progress.json sums them up
 runs/<run>/problem            why the last loop has stopped, until the next one starts
@@ -148,6 +149,14 @@ class Job:
     def is_cancelled(self) -> bool:
         """Whether the last submission is to stop."""
         return _text(self.folder / "cancelled") == self.submission().id
+
+    def finish(self) -> None:
+        """Ask the last submission to score its last version and end."""
+        files.write_whole(self.folder / "finishing", self.submission().id.encode())
+
+    def is_finishing(self) -> bool:
+        """Whether the last submission was asked to finish."""
+        return _text(self.folder / "finishing") == self.submission().id
 
     def problem(self) -> str:
         """Why the last loop has stopped, until the next one starts; else empty."""

@@ -79,6 +79,8 @@ def sweep(commits: Commits, last: Commit | None) -> None:
         kept |= {blob.key for models in last.models.values() for blob in models.values()}
         kept |= {blob.key for blob in (*last.private.values(), *([last.server] if last.server else []))}
         kept |= {blob.key for blob in (last.setting, *last.validation.blobs)} | awaited(last)
+    if (final := commits.final()) and final.setting:
+        kept.add(final.setting.key)
     for kind in ("updates", "private", "models", "start", "tasks", "setting", "journal"):
         commits.blobs.delete(*(key for key in commits.blobs.keys(keys.uploads(commits.run, kind)) if key not in kept))
 

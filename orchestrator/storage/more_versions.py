@@ -62,7 +62,10 @@ def extended(last: Commit, commits: Commits, experiment: Experiment) -> Commit:
 
 
 def _grown(known: Experiment, asked: Experiment) -> Experiment:
-    """The known experiment with those values of the other one that may grow, and have."""
+    """The known experiment with those values of the other one that may grow, and have.
+
+    The tolerance may fall. So may the floor, unless masks or privacy rest on it.
+    """
     growing, changes = ["versions"], dict[str, object]()
     if known.sites and asked.sites:
         growing += ["deadline_s", "retries"]
@@ -71,6 +74,10 @@ def _grown(known: Experiment, asked: Experiment) -> Experiment:
             growing += COUNTS
             changes["sites"] = asked.sites
     larger = {key: max(getattr(known.rounds, key), getattr(asked.rounds, key)) for key in growing}
+    if (asked.rounds.tolerance or 0) < (known.rounds.tolerance or 0):
+        larger["tolerance"] = asked.rounds.tolerance
+    if known.sites and not known.is_protected and asked.rounds.floor < known.rounds.floor:
+        larger["floor"] = asked.rounds.floor
     return known.model_copy(update=changes | {"rounds": known.rounds.model_copy(update=larger)})
 
 

@@ -14,6 +14,7 @@ from quorate.workers.data.images import Images, read_folder
 from quorate.workers.method import Client, Merged, Update
 from quorate.workers.methods.fedclip import FedClip
 from quorate.workers.methods.feddf import FedDF
+from quorate.workers.methods.logistic import Logistic
 from quorate.workers.methods.perada import PerAda
 from quorate.workers.plugins import load
 from quorate.workers.tensors import Tensors
@@ -183,3 +184,18 @@ def obey(orders: Path, name: str) -> None:
         os.kill(os.getpid(), signal.SIGKILL)
     while (orders / f"{name}.wait").exists() and time.monotonic() < until:
         time.sleep(0.02)
+
+
+class Moody(Logistic):
+    """At the site `south`, its first update follows the name of the run: it computes for long, or it hangs."""
+
+    def train(self, client: Client) -> Update:
+        """As `logistic`."""
+        experiment = client.setting.experiment
+        if client.name == "south" and not client.base:
+            until = time.monotonic() + 1.5 * experiment.rounds.deadline_s
+            while experiment.name == "computes" and time.monotonic() < until:
+                sum(range(100_000))
+                time.sleep(0.05)
+            time.sleep(FORGOTTEN_S if experiment.name == "hangs" else 0)
+        return super().train(client)

@@ -12,7 +12,7 @@ from quorate.infra.blobs import FileBlobs
 from quorate.infra.bus import POOL
 from quorate.infra.clock import Clock, VirtualClock
 from quorate.infra.runtime import Runtime
-from quorate.infra.state import FileState
+from quorate.infra.state import FileState, claim_name
 from quorate.infra.stream import Entry, FileStream
 from quorate.orchestrator import run as runs
 from quorate.orchestrator.api.functions import read
@@ -63,7 +63,10 @@ class Trouble:
 
 @dataclass
 class Federation:
-    """What outlives a loop. queues: tasks, and when their grants expire. done: tasks that workers have executed."""
+    """What outlives a loop. queues: tasks, and when their grants expire. done: tasks that workers have executed.
+
+    seconds: how long each task takes at a slow site, whose worker holds its claim. busy_until: of its current task.
+    """
 
     root: Path
     images: Path
@@ -71,6 +74,8 @@ class Federation:
     queues: dict[str, list[tuple[Task, float]]] = field(default_factory=lambda: defaultdict(list))
     sent: list[Task] = field(default_factory=list)
     done: list[tuple[str, Task]] = field(default_factory=list)
+    seconds: dict[str, float] = field(default_factory=dict)
+    busy_until: dict[str, float] = field(default_factory=dict)
 
     def run(
         self,
@@ -115,6 +120,8 @@ class Bus:
         self.blobs = FileBlobs(root / "blobs")
         self.lifetimes: dict[str, float] = {}
         self.workers: dict[str, Worker] = {}
+        owner, claims = self.state.owner, set(map(claim_name, federation.seconds))
+        self.state.owner = lambda name: ("a worker", None) if name in claims else owner(name)
 
     def grant(self, key: str, method: Any, ttl_s: float) -> Grant:
         self.lifetimes[key] = ttl_s
@@ -132,9 +139,16 @@ class Bus:
         now = self.clock.now()
         for site, queue in sorted(self.federation.queues.items()):
             trouble = next((t for t in self.federation.troubles if t.site == site and now < t.until), None)
-            while queue and (trouble is None or trouble.failure):
+            while queue and (trouble is None or trouble.failure) and self._has_had_time(site, now):
                 self._work(site, *queue.pop(0), trouble.failure if trouble else None)
-        return self.stream.read(run, after, min([until, *(t.until for t in self.federation.troubles if now < t.until)]))
+        ends = [*self.federation.busy_until.values(), *(t.until for t in self.federation.troubles)]
+        return self.stream.read(run, after, min([until, *(end for end in ends if now < end)]))
+
+    def _has_had_time(self, site: str, now: float) -> bool:
+        if now < self.federation.busy_until.setdefault(site, now + self.federation.seconds.get(site, 0)):
+            return False
+        del self.federation.busy_until[site]
+        return True
 
     def _work(self, site: str, task: Task, expires: float, failure: dict[str, Any] | None) -> None:
         if self.clock.now() > expires:

@@ -8,7 +8,7 @@ import time
 from math import ceil
 
 from quorate.schemas.errors import ConfigError, DataError, StillEncoding
-from quorate.schemas.messages import Task
+from quorate.schemas.messages import STILL_ENCODING, Task
 from quorate.schemas.names import unknown_names
 from quorate.workers.data.encoding_progress import EncodingRate, Listener, Step, log_if_due, reporting_to
 from quorate.workers.data.features import Features
@@ -37,7 +37,7 @@ def within_deadline(started: float, deadline_s: float) -> Listener:
         used_s, left_s = time.monotonic() - started, step.left / overall.per_second
         is_too_late = used_s >= LATE_SHARE * deadline_s and used_s + left_s > LAST_SHARE * deadline_s
         if step.left and step.is_kept and is_too_late:
-            raise StillEncoding(f"still encoding images: {step.left:,} left, up to {ceil(left_s / 60)} min")
+            raise StillEncoding(f"{STILL_ENCODING}: {step.left:,} left, up to {ceil(left_s / 60)} min")
 
     return note
 

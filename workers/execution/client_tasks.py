@@ -307,7 +307,7 @@ class ClientTask:
     def _may_be_last(self) -> bool:
         """Whether the run may end with this version. One that can stop early decides that after the evaluation."""
         experiment, version = self.setting.experiment, self.task.base
-        may_stop = version > 0 and bool(experiment.evaluate.patience or experiment.privacy)
+        may_stop = version > 0 and experiment.may_end_anywhere
         return may_stop or version >= experiment.rounds.versions or not self.method.traits.trains
 
     @property

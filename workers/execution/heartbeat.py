@@ -4,6 +4,7 @@ import contextlib
 import threading
 import time
 from collections.abc import Callable, Iterator
+from math import inf
 
 import structlog
 
@@ -16,6 +17,9 @@ INTERVAL_S, HEARTBEAT_S = 1.0, 3.0
 
 RETRY_S = 0.5
 """Seconds between two attempts to report."""
+
+MIN_WORK_S = 0.005
+"""Seconds of the processor that count as progress."""
 
 log = structlog.get_logger()
 
@@ -39,6 +43,24 @@ def repeating(call: Callable[[], object], interval_s: float) -> Iterator[None]:
     finally:
         finished.set()
         thread.join()
+
+
+class StallDetector:
+    """Tells whether a task still advances: its process has used the processor within the last `limit_s` seconds.
+
+    Only the thread of the heartbeats may ask, because it leaves out its own work.
+    """
+
+    def __init__(self, limit_s: float = inf) -> None:
+        self.limit_s = limit_s
+        self._used_s, self._advanced_at = time.process_time(), time.monotonic()
+
+    def is_stalled(self) -> bool:
+        """Whether the task hangs, for example on a disk that does not answer."""
+        used_s, now = time.process_time() - time.thread_time(), time.monotonic()
+        if used_s >= self._used_s + MIN_WORK_S:
+            self._used_s, self._advanced_at = used_s, now
+        return now > self._advanced_at + self.limit_s
 
 
 def report(stream: StreamWriter, task: Task | TaskReference, author: Author, body: str, *, until: float) -> None:

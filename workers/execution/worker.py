@@ -7,7 +7,7 @@ nor on its earlier tasks, nor on the attempt.
 import contextlib
 import socket
 import time
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
@@ -28,7 +28,6 @@ from quorate.schemas.messages import (
     ClientSlot,
     Description,
     Manifest,
-    Ref,
     Task,
     TaskFailure,
     TaskReference,
@@ -47,7 +46,8 @@ from quorate.workers.execution.cache_filler import CacheFiller, encode_before_jo
 from quorate.workers.execution.client_tasks import ClientTask
 from quorate.workers.execution.failures import machine_fault, redact_urls, task_failure, version_mismatch
 from quorate.workers.execution.freed_memory import returning_freed_memory
-from quorate.workers.execution.heartbeat import HEARTBEAT_S, INTERVAL_S, repeating, report
+from quorate.workers.execution.heartbeat import HEARTBEAT_S, INTERVAL_S, StallDetector, repeating, report
+from quorate.workers.execution.merge_inputs import client_models
 from quorate.workers.execution.needed_features import needs_of
 from quorate.workers.execution.private_state import PrivateBlobs, PrivateFiles, PrivateStore
 from quorate.workers.execution.resources import Resources
@@ -57,10 +57,10 @@ from quorate.workers.governance.black_box_queries import queries_announced_to
 from quorate.workers.governance.gate import Gate
 from quorate.workers.governance.withheld_scores import Message
 from quorate.workers.method import Merged, Method, State
-from quorate.workers.pipeline import Codec, expected_size, open_update, write_state
+from quorate.workers.pipeline import Codec, expected_size, write_state
 from quorate.workers.plugins import load
 from quorate.workers.setting import Setting
-from quorate.workers.tensors import Tensors, on_device, pack, size, unpack
+from quorate.workers.tensors import Tensors, on_device, pack, size
 from quorate.workers.training import one_thread
 
 MAX_DOCUMENT = 256 * 1024 * 1024
@@ -133,13 +133,18 @@ class Worker:
         self._blobs.start_task(task.deadline_s, task.deadline_key)
         if self._gate:
             self._gate.begin(task)
-        heartbeats = repeating(lambda: self.state.beat(task.run, task.attempt_id, HEARTBEAT_S), INTERVAL_S)
+        self._stall = StallDetector()
+        heartbeats = repeating(lambda: self._beat(task), INTERVAL_S)
         with structlog.contextvars.bound_contextvars(**logs.facts(task)), heartbeats:
             with queries_announced_to(self._gate.query if self._gate else None):
                 author, body = self._attempt(task, started, sender)
             report(self.stream, task, author, body, until=started + task.deadline_s)
         if self.error_type is ConnectionTooSlow and self.shared:
             self._pause(task, started)
+
+    def _beat(self, task: Task | TaskReference) -> None:
+        if not self._stall.is_stalled():
+            self.state.beat(task.run, task.attempt_id, HEARTBEAT_S)
 
     def _refuse(self, text: str, reason: ConfigError) -> None:
         """Report why a task cannot be read, if the text at least names the run."""
@@ -208,6 +213,8 @@ class Worker:
             return self._encode(task, setting, method)
         if task.kind == "merge":
             return self._refine(task, setting, method)
+        if task.deadline_s > setting.experiment.rounds.deadline_s:  # the extra time is only for work that advances
+            self._stall.limit_s = setting.experiment.rounds.deadline_s
         run = self._by_variant if method.traits.mixed else self._clients
         output = run(task, setting, method) if task.clients else TaskOutput()  # such a task only brings the model
         if task.kind != "evaluate":
@@ -380,20 +387,3 @@ def fetch_task(message: Task | TaskReference, blobs: BlobClient) -> Task:
     if (task.run, task.attempt_id) != (message.run, message.attempt_id):
         raise ConfigError("the document belongs to another task")
     return task
-
-
-def client_models(inputs: Mapping[str, Ref], blobs: BlobClient, codec: Codec) -> tuple[Tensors, ...]:
-    """The model of each counted client, its base plus its update, in client order.
-
-    inputs: `base/<version>` and `update/<version>/<client>`. Raises BlobError, CodecError, GrantRefused.
-    """
-    bases = {name: unpack(blobs.get(ref)) for name, ref in inputs.items() if name.startswith("base/")}
-    updates = {tuple(reversed(name.split("/"))): ref for name, ref in inputs.items() if name.startswith("update/")}
-    return tuple(
-        _add(bases[f"base/{base}"], open_update(blobs.get(ref), codec)[0])
-        for (_, base, _), ref in sorted(updates.items(), key=lambda item: (item[0][0], int(item[0][1])))
-    )
-
-
-def _add(base: Tensors, update: Tensors) -> Tensors:
-    return {name: t + update[name] if name in update else t for name, t in base.items()}

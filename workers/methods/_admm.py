@@ -237,6 +237,20 @@ def _wright_omega(x: torch.Tensor) -> torch.Tensor:
     return u * (1 + x - u.log()) / (1 + u)
 
 
+def turned(before: Parts, after: Parts, grams: Parts) -> torch.Tensor:
+    """For each candidate, the sine of the angle between its logits of all training images before and after: (C,).
+
+    So neither a common factor of the logits counts, which the temperature undoes, nor a shift of all classes.
+    """
+    products = torch.zeros(before[0].shape[1], 2, 2, dtype=torch.float64)
+    for old, new, gram in zip(before, after, grams, strict=False):
+        heads = torch.stack([old, new]).double()
+        heads -= heads.mean(dim=1, keepdim=True)
+        products += torch.einsum("akcd,bkcd->cab", heads @ gram, heads)
+    squared_cosine = products[:, 0, 1].square() / (products[:, 0, 0] * products[:, 1, 1]).clamp(min=1e-30)
+    return (1 - squared_cosine).clamp(min=0).sqrt()
+
+
 def chunks(examples: Examples, widths: Sequence[int]) -> Iterator[tuple[Parts, torch.Tensor]]:
     """The rows z of each part, and the labels, of CHUNK images at a time."""
     for x, y in zip(torch.split(examples.x, CHUNK), torch.split(examples.y, CHUNK), strict=True):

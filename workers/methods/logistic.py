@@ -83,7 +83,7 @@ class Logistic(Method):
     """
 
     when = (
-        "Start here if each image has one class. It needs no tuning and about 20 rounds, whatever the owners or class "
+        "Start here if each image has one class. It needs no tuning and few rounds, whatever the owners or class "
         "names (docs/photos.md). It trains on the images that an owner had at its first update, so start a new run for "
         "new images. With `model.inner_blocks` it trains one model for the owners and one for visitors "
         "(docs/inner-blocks.md). Try `quorate run experiments/logistic.yaml`."
@@ -246,6 +246,13 @@ class Logistic(Method):
             model[CHOICES] = torch.tensor(of_folds, dtype=torch.float32)
         weights = _balanced(_stand_ins.counted(sums, counts)) if self.params.class_weight else torch.ones(len(counts))
         return replace(state, tensors={ALL: model | {"solver.class_weights": weights}}, server=sums)
+
+    def model_change(self, before: State, after: State) -> float:
+        """How far the average candidate has turned, in the solver where that is most. No score has a part in it."""
+        old, new = before.tensors[ALL], after.tensors[ALL]
+        grams = _grams(after.server, _widths(new))
+        angles = (_admm.turned(candidates(s, old), candidates(s, new), grams) for s in self._solvers_of(new))
+        return max(float(of_solver.mean()) for of_solver in angles)
 
     def memory_of(self, earlier: State | None, places: Sequence[int], classes: int) -> Tensors:
         """The server's tensors at version 0, with which a run keeps the classes of the model that it starts from.

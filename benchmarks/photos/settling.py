@@ -1,0 +1,89 @@
+"""What it costs to end a run when the model has settled, and to go on beside a slow owner: docs/measured-rounds.md."""
+
+import json
+from collections import defaultdict
+from collections.abc import Callable, Iterator
+from contextlib import chdir
+from functools import partial
+from pathlib import Path
+from statistics import fmean
+from tempfile import TemporaryDirectory
+from typing import Any
+
+import click
+
+import quorate
+from benchmarks import markdown
+from benchmarks.photos.experiments import LAST_ONLY, Changes
+from quorate.infra import logs
+from quorate.schemas.report import Report
+
+ERROR_RATE = 0.1
+SLOW_S = 50.0
+"""The simulated seconds that a slow owner needs for a task. The others need one."""
+
+Run = Callable[..., Report]
+Figures = Iterator[tuple[str, float]]
+"""Numbers by the name of their column."""
+
+
+@click.command()
+@click.argument("sets", nargs=-1, required=True, type=click.Path(exists=True, resolve_path=True, path_type=Path))
+@click.option("--seeds", default=1, help="How many runs each figure is the mean of.")
+@click.option("--slow", is_flag=True, help="Make each owner slow in turn.")
+@click.option("--count", "counts", multiple=True, type=int, help="With --slow: also end after so many of its updates.")
+@click.option("--method", default="logistic")
+def main(sets: tuple[Path, ...], seeds: int, slow: bool, counts: tuple[int, ...], method: str) -> None:
+    """Each of SETS is a folder that `quorate init` reads."""
+    logs.set_up_library()
+    rows = {}
+    for images in sets:
+        found = defaultdict[str, list[float]](list)
+        with TemporaryDirectory(prefix="quorate-bench-") as folder, chdir(folder):
+            experiment = quorate.init(images, verbose=False) | {"evaluate": LAST_ONLY}
+            for seed in range(seeds):
+                run = partial(_run, experiment, seed=seed, method=method)
+                for column, value in with_slow_owners(run, counts) if slow else against_all_rounds(run):
+                    found[column].append(value)
+        rows[images.name] = {column: fmean(values) for column, values in found.items()}
+        click.echo(f"{images.name}: {dict(found)}", err=True)
+    rows["mean"] = {column: fmean(row[column] for row in rows.values()) for column in found}
+    cells = [[name, *(f"{value:.1f}" for value in row.values())] for name, row in rows.items()]
+    click.echo(markdown.table(["set", *found], cells))
+
+
+def against_all_rounds(run: Run) -> Figures:
+    """The settled model beside that of 20 rounds, and its answers with a promised error rate."""
+    settled = run()
+    yield "rounds", settled.version
+    for arm, report in {"settled": settled, "20 rounds": run(rounds={"tolerance": 0})}.items():
+        doubt = report.reliability
+        assert doubt and doubt.confidence and doubt.accuracy and report.accuracy.mean
+        yield f"accuracy: {arm}", 100 * report.accuracy.mean
+        yield f"confidence minus accuracy: {arm}", 100 * (doubt.confidence - doubt.accuracy)
+    promised = run(evaluate={"error_rate": ERROR_RATE}).reliability
+    assert promised
+    answered = sum(owner.answered for owner in promised.answers.values())
+    yield "answered", 100 * answered / promised.images
+    yield "wrong answers", 100 * sum(owner.wrong for owner in promised.answers.values()) / max(1, answered)
+
+
+def with_slow_owners(run: Run, counts: tuple[int, ...]) -> Figures:
+    """Each owner's own accuracy after 20 rounds without a straggler, and in the runs in which it is the slow one."""
+    arms: dict[str, Changes] = {f"{n} updates": {"tolerance": 1, "min_updates": n} for n in counts} | {"as written": {}}
+    for owner, accuracy in run(rounds={"tolerance": 0}).accuracy.final.items():
+        yield "nobody is slow", 100 * (accuracy or 0.0)
+        Path("trace.json").write_text(json.dumps({owner: SLOW_S}), encoding="utf-8")
+        for arm, rounds in arms.items():
+            report = run(rounds=rounds, simulate={"latency": {"name": "trace", "params": {"file": "trace.json"}}})
+            yield arm, 100 * (report.accuracy.final[owner] or 0.0)
+        yield "its updates", report.ledger[owner].accepted + report.ledger[owner].late
+        yield "versions", report.version
+
+
+def _run(experiment: Changes, **changes: Any) -> Report:
+    return quorate.run(experiment, verbose=False, **changes).details
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,80 @@
+"""Finds out which sites are offline: they have been asked something, and have shown no sign of life for a deadline.
+
+A sign of life is an answer, the heartbeat of a task, or the claim that a site's worker renews while it runs. So a site
+that is busy with another run is not offline. A loop that starts again counts the silence from its own start.
+"""
+
+from collections.abc import Iterable
+from math import inf
+
+from quorate.infra.state import StateStore, claim_name
+from quorate.orchestrator.engine.task_state import TaskState
+from quorate.workers.execution.site import CLAIM_S
+
+POLL_S = 1.0
+"""Seconds between two looks at the claims."""
+
+
+class SiteMonitor:
+    """Watches the sites of one run. limit_s: how long one may be silent.
+
+    answered: sites that have sent something since the last check. claimed: sites whose workers hold their claims.
+    suspects: sites whose last task has lost its heartbeats. Their claims prove nothing, because the worker may hang.
+    """
+
+    def __init__(self, store: StateStore, limit_s: float) -> None:
+        self.store, self.limit_s = store, limit_s
+        self.silent_since: dict[str, float] = {}
+        self.answered: set[str] = set()
+        self.claimed: set[str] = set()
+        self.suspects: set[str] = set()
+        self.polled_at = -inf
+
+    def hear(self, site: str | None) -> None:
+        """Note that a site has answered."""
+        if site:
+            self.answered.add(site)
+
+    def suspect(self, site: str | None) -> None:
+        """Note that a task of a site has lost its heartbeats."""
+        if site:
+            self.suspects.add(site)
+
+    def restart(self, sites: Iterable[str], now: float) -> None:
+        """Count the silence of these sites from now on."""
+        self.silent_since |= dict.fromkeys(sites, now)
+
+    def check(self, tasks: TaskState, now: float) -> frozenset[str]:
+        """The sites that are offline now. Raises StoreError."""
+        working = {task.site for task in tasks.open.values() if task.site and task.started_at is not None}
+        active = working | self.answered
+        self.answered.clear()
+        self.suspects -= active
+        asked = {task.site for task in tasks.unanswered() if task.site and task.asked_at <= now}
+        earlier = {site: since for site, since in self.silent_since.items() if site not in active}
+        self.silent_since = dict.fromkeys((asked - working) | (tasks.offline - active), now) | earlier
+        if abs(now - self.polled_at) >= POLL_S:  # a virtual clock may be set back
+            self._poll_claims(now)
+        overdue = {site for site in self.silent_since if now >= self.offline_at(site)}
+        return (tasks.offline | overdue) - active - self.claimed
+
+    def offline_at(self, site: str | None) -> float:
+        """When a site will be offline if it stays silent; infinity if it is known to be there."""
+        if site is None or site in self.claimed:
+            return inf
+        return self.silent_since.get(site, inf) + self.limit_s
+
+    def next_check(self, now: float) -> float:
+        """When the next site may turn out to be offline."""
+        moments = (since + self.limit_s for since in self.silent_since.values())
+        return min((moment for moment in moments if moment > now), default=inf)
+
+    def _poll_claims(self, now: float) -> None:
+        self.polled_at = now
+        self.claimed.clear()
+        for site in self.silent_since.keys() - self.suspects:
+            if claim := self.store.owner(claim_name(site)):
+                _, left_s = claim
+                renewed_at = now if left_s is None else now + left_s - CLAIM_S
+                self.silent_since[site] = max(self.silent_since[site], renewed_at)
+                self.claimed.add(site)

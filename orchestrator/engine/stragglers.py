@@ -1,0 +1,106 @@
+"""Says which slow clients a round waits for, and whether the model has settled for all live ones (docs/rounds.md).
+
+A client is live unless its site is offline or its last task has failed. It is done when it has counted
+`rounds.min_updates` times, and the version with its last update has changed the model by less than `rounds.tolerance`.
+"""
+
+from collections.abc import Collection
+from math import inf
+from statistics import median_low
+
+from quorate.orchestrator.engine.run_state import RunState
+from quorate.schemas.experiment import START_S
+from quorate.schemas.messages import STILL_ENCODING
+from quorate.schemas.run_records import OpenTask
+
+MAX_ENCODING_ATTEMPTS = 200
+"""How often a site may ask for more time to encode its images. With the default deadline that is about a day."""
+
+
+def awaited_tasks(state: RunState, group: str, now: float) -> list[OpenTask]:
+    """The tasks for which the round of a group stays open, even after its grace period and its deadline."""
+    if not state.spec.min_updates:
+        return []
+    live, joining = _live_tasks(state), joining_tasks(state, now)
+    progress = state.progress(group)
+    own = [task for task in live if task.group == group]
+    if progress.accepted < min(state.round_numbers(group).floor, progress.asked) or progress.clients_needed:
+        return own
+    if all(_is_done(state, client) for client in state.accepted_clients()):  # more versions would not help these
+        return joining + [task for task in live if not all(_is_done(state, client) for client in task.clients)]
+    versions_left = state.spec.versions - state.version
+    nearly_stale = [task for task in own if state.lag(task) >= state.spec.max_staleness]
+    last_chance = [task for task in live if max(_lacking(state, client) for client in task.clients) >= versions_left]
+    return nearly_stale + last_chance + (joining if state.spec.min_updates + 1 >= versions_left else [])
+
+
+def awaited_until(state: RunState, group: str, now: float) -> float | None:
+    """When the first of the awaited tasks is given up; None if there are none."""
+    return min((given_up_at(state, task) for task in awaited_tasks(state, group, now)), default=None)
+
+
+def has_settled(state: RunState, away: Collection[str], now: float) -> bool:
+    """Whether all live clients are done, and no site is about to join. away: simulated clients that are absent."""
+    last = {accepted.client for accepted in state.commit.counted}
+    if not last or joining_tasks(state, now):
+        return False
+    return all(_is_done(state, client) for client in last | _live_clients(state, away))
+
+
+def all_have_counted(state: RunState, away: Collection[str], now: float) -> bool:
+    """Whether all live clients have their `min_updates`, and no site is about to join."""
+    return not joining_tasks(state, now) and not any(_lacking(state, client) for client in _live_clients(state, away))
+
+
+def slow_sites(state: RunState) -> set[str]:
+    """Sites that still owe an update, or whose last one took a grace period longer than the median."""
+    counted = state.commit.counted
+    usual_s = median_low([accepted.seconds for accepted in counted] or [0.0])
+    slow = [accepted.client for accepted in counted if accepted.seconds > usual_s + state.spec.grace_s]
+    sites = (state.roster.sites[client] for client in (*slow, *state.training_clients()))
+    return {site for site in sites if site}
+
+
+def may_keep_encoding(state: RunState, task: OpenTask, reason: str) -> bool:
+    """Whether a site that cannot do a task for this reason gets more time."""
+    return bool(state.spec.min_updates) and reason.startswith(STILL_ENCODING) and task.attempt < MAX_ENCODING_ATTEMPTS
+
+
+def joining_tasks(state: RunState, now: float) -> list[OpenTask]:
+    """The tasks of live sites that have missed the start, and are reading or encoding their images."""
+    if not state.spec.min_updates or state.joint_start:
+        return []
+    tasks = (task for task in state.open.values() if task.kind == "describe" and task.site not in state.offline)
+    return [task for task in tasks if now < given_up_at(state, task)]
+
+
+def given_up_at(state: RunState, task: OpenTask) -> float:
+    """Until when the run waits for a task. It does not wait for a late site that fails or awaits an approval."""
+    if task.kind != "describe":
+        return state.expires_at(task)
+    excuse = state.excuses.get(task.task_id)
+    if excuse and not may_keep_encoding(state, task, excuse):
+        return -inf
+    return (task.started_at or task.asked_at) + max(state.spec.task_ttl_s, START_S)
+
+
+def _live_tasks(state: RunState) -> list[OpenTask]:
+    """The training tasks of live clients. The pool has no claim, so it is live only while it works on something."""
+    is_pool_working = any(task.site is None and task.started_at is not None for task in state.open.values())
+    tasks = (task for task in state.training_tasks() if not state.ledger.failing.issuperset(task.clients))
+    return [task for task in tasks if (task.site not in state.offline if task.site else is_pool_working)]
+
+
+def _live_clients(state: RunState, away: Collection[str]) -> set[str]:
+    willing = (client for group in state.rounds for client in state.willing_clients(group))
+    online = {client for client in willing if state.roster.sites[client] not in state.offline}
+    return online.difference(state.ledger.failing, away)
+
+
+def _lacking(state: RunState, client: str) -> int:
+    """How many more updates a client needs."""
+    return max(0, state.spec.min_updates - state.ledger.participations(client))
+
+
+def _is_done(state: RunState, client: str) -> bool:
+    return not _lacking(state, client) and state.changes.get(client, inf) < (state.spec.tolerance or 0.0)

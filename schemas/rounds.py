@@ -1,0 +1,86 @@
+"""The section `rounds` of an experiment."""
+
+import operator
+from typing import Annotated, Literal, Self
+
+from pydantic import Field, PositiveFloat, PositiveInt, model_validator
+
+from quorate.schemas.base import Frozen
+from quorate.schemas.staleness import Sqrt, Staleness
+
+Seconds = Annotated[float, Field(ge=0, le=31_536_000)]
+"""At most a year, so that sums and products stay finite."""
+MAX_CLIENTS_PER_TASK = 1000
+FLOOR = 4
+"""The default of `floor`, unless there are too few sites for it."""
+SLOW_DEADLINES, LONGEST_TASK_S = 10, 21_000.0
+"""With `min_updates`, a slow owner has so many deadlines for a task, but not longer than a broker waits."""
+
+
+class Rounds(Frozen):
+    """When a round closes and which updates count (docs/rounds.md). Times are in seconds of the run's clock.
+
+    versions: the number of versions to commit. in_flight: the most owners that are asked at the same time.
+    quorum: the number of updates that closes a round. floor: the fewest updates with which it may close at its
+    deadline. grace_s: how long to wait for more updates after the quorum. deadline_s: how long a task may take.
+    refill: whether owners are asked when a round closes or when an update arrives.
+    max_staleness: the largest staleness with which an update still counts. staleness: how late updates are discounted;
+    unset, it is `constant` for a method or aggregator that allows no discount.
+    apply: `delta` adds updates to the current model, `mix` (FedAsync) moves it towards base + delta.
+    server_lr: how far the model moves towards the mean of the updates; 1 takes it whole.
+    retries: how often more owners are asked if too few updates arrive.
+    max_norm: the largest L2 norm of an update as it arrives; null allows any. A lossy codec adds rounding errors and
+    the residual of earlier updates to the norm.
+    clients_per_task: the most owners in one task. They share a variant and a site, and a worker may train them
+    together. In a file with `device: cuda` the default is a quarter of in_flight, if the method trains them together.
+    tolerance: end before `versions`, when each live owner's last update is in a version that has changed the model by
+    less than this. Only `logistic` measures its change; other methods make all versions.
+    min_updates: how often each live owner must count before the run ends. If set, a slow owner has ten deadlines for a
+    task, and unset `in_flight`, `quorum` and `floor` follow the number of sites, so that the others go on without it.
+    """
+
+    versions: int = Field(default=20, ge=0, le=99_999_999)
+    in_flight: int = Field(default=8, ge=1, le=1_000_000)
+    quorum: PositiveInt = 6
+    floor: PositiveInt = FLOOR
+    grace_s: Seconds = 2.0
+    deadline_s: Seconds = Field(default=60.0, gt=0)
+    refill: Literal["at_close", "at_arrival"] = "at_close"
+    max_staleness: int = Field(default=2, ge=0, le=1_000_000)
+    staleness: Staleness = Sqrt()
+    apply: Literal["delta", "mix"] = "delta"
+    server_lr: PositiveFloat = 1.0
+    retries: int = Field(default=3, ge=0, le=1_000_000)
+    max_norm: PositiveFloat | None = None
+    clients_per_task: int = Field(default=1, ge=1, le=MAX_CLIENTS_PER_TASK)
+    tolerance: float | None = Field(default=None, ge=0, le=1, exclude_if=operator.not_)
+    min_updates: int = Field(default=0, ge=0, le=1_000_000, exclude_if=operator.not_)
+
+    @model_validator(mode="before")
+    @classmethod
+    def _raise_quorum_to_floor(cls, values: object) -> object:
+        """What `init` writes for three owners has the quorum 2, and `rounds.floor=3` must still work with it."""
+        match values:
+            case {"min_updates": int(least), "floor": int(floor), "quorum": int(quorum)} if least and floor > quorum:
+                return {**values, "quorum": floor}
+        return values
+
+    @model_validator(mode="after")
+    def _check_order(self) -> Self:
+        if self.quorum > self.in_flight:
+            raise ValueError(f"quorum {self.quorum} can never be reached with in_flight {self.in_flight}")
+        if self.floor > self.quorum:
+            raise ValueError(f"floor {self.floor} must not be above quorum {self.quorum}")
+        return self
+
+    @property
+    def task_ttl_s(self) -> float:
+        """How long the grants of a task are valid: as long as its result may be admitted."""
+        admissible_s = self.deadline_s * (1 + self.max_staleness) + self.grace_s
+        return max(admissible_s, 2 * self.slow_task_s) if self.min_updates else admissible_s
+
+    @property
+    def slow_task_s(self) -> float:
+        """How long a task may take if its owner is known to be working on it."""
+        longer_s = min(SLOW_DEADLINES * self.deadline_s, LONGEST_TASK_S) if self.min_updates else 0.0
+        return max(self.deadline_s, longer_s)

@@ -1,0 +1,263 @@
+"""A run ends when its model has settled, goes on beside a slow site, and gives up an offline one. In virtual time."""
+
+import json
+from math import inf
+
+import pytest
+
+from quorate.infra.state import FileState
+from quorate.orchestrator.api.functions import read
+from quorate.orchestrator.experiment.loader import plan
+from quorate.orchestrator.experiment.plugin_list import FAMILIES
+from quorate.schemas.base import canonical
+from quorate.schemas.decisions import ON_REQUEST, SETTLED
+from quorate.schemas.errors import ConfigError
+from quorate.schemas.experiment import Experiment, Setting
+from quorate.workers import plugins
+from quorate.workers.governance._run_files import has_seen_end
+from tests.support.embedded import Killed, run
+from tests.support.hospitals import BACKBONE, PENDING, SITES, Federation, Trouble, assert_sites_survive_crashes, painted
+from tests.support.small_runs import PARAMS, events
+
+DEADLINE_S = 60
+NEW, OLD = {"versions": 20, "tolerance": 0.015, "min_updates": 3}, {"versions": 6}
+ENCODING = {"code": "client", "pending": True, "message": "still encoding images: 900 left, up to 9 min"}
+
+
+def joint(rounds=NEW, **changes):
+    return read({"sites": SITES, "model": BACKBONE, "method": "logistic", "rounds": rounds} | changes, "r", {})
+
+
+def counted(outcome, owner):
+    entry = outcome.report.ledger[owner]
+    return entry.accepted + entry.late
+
+
+def scored(outcome):
+    return {e.client for e in events(outcome.events, "evaluated") if e.version == outcome.report.version}
+
+
+@pytest.fixture(scope="module")
+def images(tmp_path_factory):
+    return painted(tmp_path_factory.mktemp("images"))
+
+
+@pytest.fixture(scope="module")
+def healthy(images, tmp_path_factory):
+    return Federation(tmp_path_factory.mktemp("healthy"), images).run(joint())
+
+
+# --- the end
+
+
+def test_a_run_ends_with_the_first_small_change_and_has_the_result_of_so_many_versions(images, tmp_path, healthy):
+    *before, last = (e.facts["change"] for e in events(healthy.events, "closed"))
+    assert (healthy.report.status, healthy.report.reason) == ("finished", SETTLED)
+    assert last < NEW["tolerance"] <= min(before) and 3 < healthy.report.version < 10
+    planned = Federation(tmp_path, images).run(joint({"versions": healthy.report.version})).report
+    assert planned.benefit and planned.reliability
+    for part in ("adapter_sha256", "accuracy", "benefit", "reliability"):
+        assert getattr(healthy.report, part) == getattr(planned, part)
+
+
+@pytest.mark.slow
+def test_a_settled_run_goes_on_with_a_lower_tolerance_or_another_site(images, tmp_path, healthy):
+    sites, finer = Federation(tmp_path, images), NEW | {"tolerance": 0.005}
+    sites.run(joint())
+    assert has_seen_end(tmp_path / "east", "r")
+    longer = sites.run(joint(finer)).report
+    assert longer.version > healthy.report.version
+    assert longer.adapter_sha256 == Federation(tmp_path / "at once", images).run(joint(finer)).report.adapter_sha256
+    assert counted(sites.run(joint(finer, sites=(*SITES, "west"))), "west") >= 3
+
+
+def test_older_sites_get_no_key_that_they_do_not_know():
+    same_counts = {"versions": 20, "in_flight": 3, "quorum": 2, "floor": 2}
+    assert canonical(Setting(experiment=joint())) == canonical(Setting(experiment=joint(same_counts)))
+
+
+# --- slow sites
+
+
+def test_sites_that_answer_within_the_grace_period_give_the_same_bytes(images, tmp_path, healthy):
+    outcome = Federation(tmp_path, images, seconds={"east": 0.9, "south": 0.2}).run(joint())
+    assert outcome.report.adapter_sha256 == healthy.report.adapter_sha256
+
+
+@pytest.mark.parametrize("seconds", [20, pytest.param(300, marks=pytest.mark.slow)])
+def test_the_others_go_on_and_a_slow_site_still_counts_and_is_scored(images, tmp_path, seconds):
+    sites = Federation(tmp_path, images, seconds={"south": seconds})
+    outcome = sites.run(joint(evaluate={"every": 2}))
+    assert outcome.report.reason == SETTLED and scored(outcome) == set(SITES)
+    assert 3 <= counted(outcome, "south") < counted(outcome, "east")
+    assert not events(outcome.events, "lost", "retried", "offline", "paused")
+    evaluated = [task.base for site, task in sites.done if (site, task.kind) == ("south", "evaluate")]
+    assert set(evaluated) - {0} == {outcome.report.version}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("method", "versions"), [("logistic", 4), ("fedclip", 4), ("fedclip", 12)])
+def test_the_others_neither_use_up_the_versions_nor_make_a_slow_update_too_stale(images, tmp_path, method, versions):
+    outcome = Federation(tmp_path, images, seconds={"south": 25}).run(
+        joint(NEW | {"versions": versions}, method=method)
+    )
+    assert counted(outcome, "south") >= 3 and not events(outcome.events, "lost", "rejected")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("kind", ["describe", "train"])
+def test_a_site_is_waited_for_while_it_encodes(images, tmp_path, kind):
+    encoding = Trouble("south", kind, 0, 1500, ENCODING)
+    outcome = Federation(tmp_path, images, [encoding], seconds={"south": 0}).run(joint())
+    assert counted(outcome, "south") >= 3 and scored(outcome) == set(SITES)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("kind", "failure"), [("describe", PENDING), ("train", PENDING), ("train", {"code": "client", "message": "no"})]
+)
+def test_a_site_that_fails_or_awaits_its_owner_is_not_waited_for(images, tmp_path, kind, failure):
+    report = Federation(tmp_path, images, [Trouble("south", kind, 0, inf, failure)]).run(joint()).report
+    assert report.reason == SETTLED and report.virtual_seconds <= DEADLINE_S
+
+
+@pytest.mark.parametrize(("seconds", "counts"), [(590, True), (610, False)])
+def test_a_slow_owner_has_ten_deadlines(images, tmp_path, seconds, counts):
+    (tmp_path / "trace.json").write_text(json.dumps({"south-0": seconds}))
+    data = {"params": {"root": images}, "partition": "by_domain"}
+    simulate = {"latency": {"name": "trace", "params": {"file": tmp_path / "trace.json"}}}
+    rounds = NEW | {"in_flight": 4, "quorum": 3, "floor": 2}
+    outcome = run(joint(rounds, sites=None, data=data, simulate=simulate), tmp_path)
+    assert outcome.report.reason == SETTLED
+    assert counted(outcome, "south-0") >= 3 if counts else outcome.report.virtual_seconds < seconds
+
+
+@pytest.mark.slow
+def test_no_crash_loses_an_update_of_a_slow_site(images, tmp_path, sweep):
+    assert_sites_survive_crashes(lambda root: Federation(root, images, seconds={"south": 25}), joint(), tmp_path, sweep)
+
+
+# --- offline sites
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("rounds", [NEW | {"versions": 6}, OLD], ids=["new", "old"])
+@pytest.mark.parametrize("method", ["logistic", "fedclip"])
+@pytest.mark.parametrize("kind", ["describe", "init", "train", "evaluate"])
+def test_an_offline_site_costs_about_one_deadline(images, tmp_path, healthy, *, rounds, method, kind):
+    last = healthy.report.version if method == "logistic" and rounds is not OLD else 6
+    dead = Trouble("east", kind, {"train": 1, "evaluate": last}.get(kind, 0), inf)
+    outcome = Federation(tmp_path, images, [dead]).run(joint(rounds, method=method))
+    assert outcome.report.status == "finished" and scored(outcome) == {"north", "south"}
+    assert outcome.report.virtual_seconds <= DEADLINE_S + 2 and not events(outcome.events, "paused")
+
+
+def at_sites(name):
+    """Whether the method can train here, where there is no pool and the backbone has no text tower."""
+    traits = plugins.plugin_class(FAMILIES["method"], name).traits
+    return name != "promptfl" and traits.trains and not (traits.pools or traits.needs_public)
+
+
+@pytest.mark.slow
+@pytest.mark.sample(4)
+@pytest.mark.parametrize("name", list(filter(at_sites, plugins.names(FAMILIES["method"]))))
+def test_it_does_with_every_method(images, tmp_path, name):
+    made = joint(NEW | {"versions": 6}, method={"name": name, "params": PARAMS.get(name, {})})
+    outcome = Federation(tmp_path, images, [Trouble("south", "train", 1, inf)]).run(made)
+    assert outcome.report.status == "finished" and scored(outcome) == {"east", "north"}
+    assert outcome.report.virtual_seconds <= DEADLINE_S + 2
+
+
+def test_a_site_that_returns_after_the_end_gets_the_settled_model(images, tmp_path):
+    away = Trouble("south", "train", 1)
+    sites = Federation(tmp_path, images, [away])
+    report = sites.run(joint()).report
+    assert (report.reason, report.virtual_seconds) == (SETTLED, DEADLINE_S)
+    morning = sites.runtime()
+    morning.bus.clock.wait(away.until)
+    morning.stream.read("r", "0", away.until)
+    assert has_seen_end(tmp_path / "south", "r")
+
+
+@pytest.mark.slow
+def test_a_site_that_is_busy_with_another_run_is_not_offline(images, tmp_path):
+    busy = Trouble("south", "evaluate", 6, 5 * DEADLINE_S)
+    assert scored(Federation(tmp_path, images, [busy], seconds={"south": 0}).run(joint(OLD))) == set(SITES)
+
+
+@pytest.mark.slow
+def test_after_an_outage_of_all_sites_only_the_dead_one_is_given_up(images, tmp_path):
+    away = {"east": 1000, "north": 1000, "south": 1030, "west": inf}
+    sites = Federation(tmp_path, images, [Trouble(site, "evaluate", 6, seconds) for site, seconds in away.items()])
+    outcome = sites.run(joint(OLD, sites=tuple(away)))
+    assert scored(outcome) == set(SITES) and outcome.report.virtual_seconds == 1000 + DEADLINE_S
+
+
+@pytest.mark.slow
+def test_a_chosen_start_s_also_holds_for_offline_sites(images, tmp_path):
+    outcome = Federation(tmp_path, images, [Trouble("south", "describe", 0, 700)]).run(joint(OLD, start_s=900))
+    assert outcome.commit.began == 700
+
+
+@pytest.mark.parametrize(("kind", "version"), [("train", 2), pytest.param("evaluate", 3, marks=pytest.mark.slow)])
+def test_three_masked_sites_pause_for_one_and_can_be_told_to_finish(images, tmp_path, kind, version):
+    def finish(event):
+        if event.event == "paused":
+            assert event.facts["sites"] == ["south"]
+            FileState(tmp_path / "state").flag("r", "finish")
+
+    made = joint(NEW | {"versions": 3}, secure_aggregation=True, evaluate={"every": 1})
+    outcome = Federation(tmp_path, images, [Trouble("south", kind, version, inf)]).run(made, watch=finish)
+    report = outcome.report
+    assert (report.status, report.reason, report.version) == ("finished", ON_REQUEST, version)
+    assert {e.facts["counted"] for e in events(outcome.events, "closed")} == {3}
+    assert report.virtual_seconds == DEADLINE_S and set(report.benefit.clients) == {"east", "north"}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("masks", [False, True])
+def test_a_paused_run_takes_a_lower_floor_unless_its_masks_rest_on_it(images, tmp_path, masks):
+    def stop(event):
+        if event.event == "paused":
+            raise Killed
+
+    sites, rounds = Federation(tmp_path, images, [Trouble("south", "train", 1, inf)]), OLD | {"quorum": 3, "floor": 3}
+    with pytest.raises(Killed):
+        sites.run(joint(rounds, secure_aggregation=masks), watch=stop)
+    lower = joint(rounds | {"floor": 2}, secure_aggregation=masks)
+    if masks:
+        with pytest.raises(ConfigError, match="another experiment"):
+            sites.run(lower)
+    else:
+        assert sites.run(lower).report.version == 6
+
+
+# --- the counts
+
+
+@pytest.mark.parametrize(
+    ("rounds", "sites", "changes", "counts"),
+    [
+        (NEW, 1, {}, (1, 1, 1)),
+        (NEW, 2, {}, (2, 1, 1)),
+        (NEW, 3, {}, (3, 2, 2)),
+        (NEW, 10, {}, (10, 8, 5)),
+        (NEW, 3, {"method": "fedclip"}, (3, 2, 2)),
+        (NEW, 3, {"method": "fedclip", "aggregator": "median"}, (3, 3, 3)),
+        (NEW, 3, {"secure_aggregation": True}, (3, 3, 3)),
+        (NEW, 3, {"privacy": {"epsilon": 3, "unit": "image"}}, (3, 3, 2)),
+        (NEW | {"in_flight": 3, "quorum": 2, "floor": 3}, 3, {}, (3, 3, 3)),
+        (OLD, 3, {}, (3, 3, 2)),
+        (OLD, 3, {"method": "fedclip"}, (8, 6, 2)),
+        (OLD, 10, {"method": "fedclip"}, (8, 6, 4)),
+        (OLD, 4, {"method": "fedclip", "secure_aggregation": True}, (8, 6, 4)),
+    ],
+)
+def test_the_counts_follow_the_sites(rounds, sites, changes, counts):
+    found = plan(joint(rounds, sites=[f"s{n}" for n in range(sites)], **changes)).experiment.rounds
+    assert (found.in_flight, found.quorum, found.floor) == counts
+
+
+def test_a_stored_run_keeps_the_floor_that_it_began_with():
+    stored = Experiment.model_validate_json(canonical(joint(OLD | {"floor": 4}, method="fedclip")))
+    assert canonical(joint(OLD, method="fedclip").continuing(stored)) == canonical(stored)

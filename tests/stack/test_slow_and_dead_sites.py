@@ -1,0 +1,90 @@
+"""Two real sites, of which one computes beyond its deadline, hangs, or stops."""
+
+import sys
+from pathlib import Path
+
+import pytest
+import yaml
+
+from quorate.infra.local.child_process import wait_for
+from quorate.infra.runtime import connect
+from quorate.orchestrator.storage.commits import Commits
+from quorate.schemas.decisions import ON_REQUEST, SETTLED
+from tests.stack.servers import environment, settings
+from tests.support.fork_server import start
+from tests.support.hospitals import BACKBONE, painted
+from tests.support.run_audit import whole
+from tests.support.small_runs import events
+
+pytestmark = [pytest.mark.stack, pytest.mark.faults]
+CLI = [sys.executable, "-m", "quorate.orchestrator.cli.app"]
+METHOD = "tests.stack.plugins:Moody"
+ROUNDS = {"tolerance": 0.06, "min_updates": 3, "deadline_s": 8, "grace_s": 0.5}
+WITHIN_S = 240.0
+
+
+class Sites:
+    def __init__(self, redis, s3, folder):
+        self.folder, self.children = folder, []
+        self.env = environment(redis, s3, folder / "cache") | {"PYTHONPATH": str(Path(__file__).parents[2])}
+        self.blobs, self.images = connect(settings(redis, s3, folder / "cache")).blobs, painted(folder / "images")
+
+    def command(self, *words):
+        name = f"{words[0]}-{len(self.children)}"
+        self.children.append(start(name, [*CLI, *words], self.folder, env=self.env, cwd=self.folder))
+        return self.children[-1]
+
+    def worker(self, name):
+        site = {"data": {"params": {"root": str(self.images / name)}}, "private": name, "plugins": [BACKBONE, METHOD]}
+        (self.folder / f"{name}.yaml").write_text(yaml.safe_dump(site))
+        child = self.command("worker", "--site", name, "--data", f"{name}.yaml")
+        wait_for(lambda: '"event": "ready"' in child.log.read_text(), child, WITHIN_S)
+        return child
+
+    def run(self, name, **rounds):
+        made = {"name": name, "sites": ["north", "south"], "model": BACKBONE, "method": METHOD}
+        (self.folder / "run.yaml").write_text(yaml.safe_dump(made | {"rounds": ROUNDS | rounds}))
+        return self.command("run", "run.yaml")
+
+    def ended(self, name):
+        commits = Commits(name, self.blobs)
+        wait_for((self.folder / "runs" / name / "report.json").exists, self.children[0], WITHIN_S)
+        whole(commits)
+        return commits
+
+
+@pytest.fixture
+def sites(redis_server, s3_server, tmp_path):
+    made = Sites(redis_server, s3_server, tmp_path)
+    try:
+        made.worker("north")
+        made.south = made.worker("south")
+        yield made
+    finally:
+        for child in reversed(made.children):
+            child.stop()
+
+
+def test_a_site_has_more_than_a_deadline_while_it_computes_but_not_while_it_hangs(sites):
+    sites.run("computes")
+    slow = sites.ended("computes")
+    ledger = slow.last().ledger["south"]
+    assert slow.final().reason == SETTLED and ledger.accepted + ledger.late >= 3 and not ledger.lost
+
+    sites.run("hangs")
+    hung = sites.ended("hangs")
+    assert hung.final().reason == SETTLED and not hung.last().ledger["south"].lost, "its task has not run out of time"
+    assert [e.facts["site"] for e in events(hung.journal(), "offline")] == ["south"]
+
+
+def test_a_run_that_needs_a_dead_site_names_the_command_that_ends_it(sites):
+    loop = sites.run("needy", versions=10_000, tolerance=0, in_flight=2, quorum=2, floor=2)
+    wait_for(lambda: (last := Commits("needy", sites.blobs).last()) is not None and last.version > 0, loop, WITHIN_S)
+    sites.south.stop()
+    wait_for(lambda: "`quorate finish needy`" in loop.log.read_text(), loop, WITHIN_S)
+    assert "waiting for south" in loop.log.read_text()
+    sites.command("finish", "needy")
+    commits = sites.ended("needy")
+    assert (commits.final().status, commits.final().reason) == ("finished", ON_REQUEST)
+    last = events(commits.journal(), "evaluated")[-1]
+    assert (last.client, last.version) == ("north", commits.final().version) and "baselines" in last.facts
