@@ -1,0 +1,57 @@
+"""The results as a Markdown table, with their goals."""
+
+from collections.abc import Mapping
+
+from benchmarks.markdown import place, table, verdict
+from benchmarks.stragglers.cases import CASES, GOAL_DEADLINES, LIMIT_DEADLINES, Case
+from benchmarks.stragglers.results import Measured, Trial
+
+HEADS = ["case", "time", "versions", "MB", "accuracy", "names the site", "load", "time ratio", "bytes ratio", "goal"]
+LEGEND = (
+    "Each cell has the median run of this checkout, and in brackets that of the other release. With a dead site, the "
+    f"goal is the healthy time plus {GOAL_DEADLINES} deadlines, and a run is cancelled after {LIMIT_DEADLINES}."
+)
+
+
+def page(results: Mapping[str, Measured]) -> str:
+    found = {name: results[name] for name in CASES if name in results}
+    origins: dict[str, list[str]] = {}
+    for name, measured in found.items():
+        releases = " beside ".join(f"{release.version} ({release.commit})" for release in measured.releases)
+        setting = ", ".join((releases, measured.images, *measured.overrides))
+        origins.setdefault(f"{setting}. {place(measured.where)}", []).append(name)
+    notes = [f"- {', '.join(names)}: {origin}" for origin, names in origins.items()]
+    return "\n".join([table(HEADS, [row(CASES[name], m) for name, m in found.items()]), LEGEND, "", *notes])
+
+
+def row(case: Case, measured: Measured) -> list[str]:
+    ours, *others = (release.typical for release in measured.releases)
+    cells, ratios, goals = _cells(case, ours), ["-", "-"], []
+    if (goal_s := measured.releases[0].goal_s) is not None:
+        goals.append(f"{goal_s:.0f} s: {verdict(ours.seconds, goal_s) if ours.has_result else 'missed'}")
+    for other in others:
+        cells = [f"{left} ({right})" for left, right in zip(cells, _cells(case, other), strict=True)]
+        if ours.has_result and other.is_over:
+            ratios[0] = f"under {ours.seconds / other.seconds:.2f}"
+        elif ours.has_result and other.has_result:
+            shares = (ours.seconds / other.seconds, ours.bytes / other.bytes)
+            ratios = [f"{share:.2f}" for share in shares]
+            wanted = zip(("time", "bytes"), shares, (case.time_share, case.bytes_share), strict=True)
+            goals += [f"{most:g} of the {what}: {verdict(share, most)}" for what, share, most in wanted if most]
+    flaws = sorted({f"**not valid: {flaw}**" for trial in (ours, *others) for flaw in trial.flaws})
+    return [case.name + (", masks" if ours.is_masked else ""), *cells, *ratios, "; ".join(flaws or goals) or "-"]
+
+
+def duration(trial: Trial) -> str:
+    before = "over " if trial.is_over else "" if trial.has_result else f"{trial.status} after "
+    return f"{before}{trial.seconds:.0f} s"
+
+
+def _cells(case: Case, trial: Trial) -> list[str]:
+    accuracy = named = "-"
+    if trial.has_result and trial.accuracy is not None:
+        owners = sum(score is not None for score in trial.accuracies.values())
+        accuracy = f"{100 * trial.accuracy:.1f} % of {owners} owners"
+    if trial.has_result and case.trouble not in ("healthy", "slow-lines"):
+        named = "yes" if trial.naming else "no"
+    return [duration(trial), str(trial.version), f"{trial.bytes / 1e6:.0f}", accuracy, named, f"{trial.load:g}"]
