@@ -49,6 +49,7 @@ class Evaluations:
     classes: their names. predictions, zero_shot_predictions: of each owner whose worker reports them.
     facts: all that was reported, by version and owner. spec: the keys of `evaluate` in the `experiment`.
     keeps_scores: the run is on sites, and its privacy keeps all scores there.
+    sites: all that were asked to take part; none in a site's own copy, which knows nothing of the others.
     start_differs: why version 0 is not the model that the run of `start_from` has reported; empty if it is.
     """
 
@@ -69,6 +70,7 @@ class Evaluations:
         self.experiment: Mapping[str, Any] = {}
         self.spec: Mapping[str, Any] = {}
         self.method = ""
+        self.sites: set[str] = set()
         self.keeps_scores = False
         self.start_differs = ""
         self.last_complete = -1
@@ -77,11 +79,14 @@ class Evaluations:
 
     def add(self, event: Event) -> Evaluation | None:
         """Add an event. Returns the evaluation that it completes, unless a later version has a complete one."""
-        facts, owner = event.facts, str(event.client)
+        facts = event.facts
         if event.event == "started":
             self.experiment = experiment = facts.get("experiment", {})
             self.spec, self.method = experiment.get("evaluate", {}), experiment.get("method", {}).get("name", "")
             self.keeps_scores = bool(experiment.get("sites")) and keeps_scores(experiment)
+            self.sites = set() if facts.get("site") else set(experiment.get("sites") or ())
+        if event.event == "invited":
+            self.sites.update(facts.get("sites", ()))
         if event.event == "continued":
             self.start_differs = facts.get("differs", "")
         if event.event in ("described", "joined"):
@@ -89,12 +94,17 @@ class Evaluations:
             self.held_out |= set(facts["held_out"])
             self.domains |= {name: tuple(domains) for name, domains in facts.get("domains", {}).items()}
             self.classes = tuple(facts.get("classes", self.classes))
-        if event.event not in ("evaluated", "unevaluated"):
-            return None
+        return self._add_scores(event) if event.event in ("evaluated", "unevaluated") else None
+
+    def _add_scores(self, event: Event) -> Evaluation | None:
+        facts, owner = event.facts, str(event.client)
         # A missing evaluation is recorded when the loop gives up on it. By then the run may have newer versions.
         version = event.version if event.event == "evaluated" else int(facts.get("base", event.version))
         if event.event == "evaluated":
             self.facts.setdefault(version, {})[owner] = facts
+            for earlier in (self.accuracies, self.validations, self.tails, self.predictions):
+                if version in earlier:
+                    earlier[version].pop(owner, None)
         accuracies = self.accuracies.setdefault(version, {})
         accuracies[owner] = facts.get("accuracy", accuracies.get(owner))
         validations = self.validations.setdefault(version, {})
@@ -129,6 +139,29 @@ class Evaluations:
     def known_at(self, version: int) -> dict[str, float]:
         """The known accuracies of clients and held-out owners at a version."""
         return {owner: a for owner, a in self.accuracies.get(version, {}).items() if a is not None}
+
+    def site_of(self, owner: str) -> str:
+        """The site that an owner is named after; empty for a simulated one."""
+        while owner and owner not in self.sites:
+            owner = owner.rpartition(".")[0]
+        return owner
+
+    def silent_sites(self) -> set[str]:
+        """The sites that have no owner in a run that has begun."""
+        return self.sites - set(map(self.site_of, (*self.clients, *self.held_out))) if self.clients else set()
+
+    def unscored(self, version: int) -> list[str]:
+        """The owners with test images and the silent sites that have not evaluated a version, if that was due."""
+        if self.keeps_scores or version not in self.accuracies:
+            return []
+        tested = {name for name, split in self.clients.items() if split.get("test") or split.get("cross_validated")}
+        tested |= self.held_out & self.accuracies[version].keys()  # their numbers of images are not on record
+        return sorted((tested | self.silent_sites()) - self.facts.get(version, {}).keys())
+
+    def left_out(self, version: int) -> tuple[str, ...]:
+        """Those of them that the mean accuracy lacks; none if there is no mean."""
+        unscored = self.unscored(version) if self.reported(version, "accuracy") else []
+        return tuple(name for name in unscored if name not in self.held_out)
 
     def at(self, version: int) -> Evaluation:
         """The known accuracies of a version, sorted by name."""

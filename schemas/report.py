@@ -19,6 +19,9 @@ from quorate.schemas.run_records import LedgerEntry
 Accuracy = float | None
 """The share of images that are classified correctly, 0 to 1; null if it is unknown."""
 
+SETTLED = "the model has settled"
+"""The reason of a run that has finished because further versions would hardly change its model."""
+
 
 class HeldOut(Frozen):
     """A domain that nobody trains on."""
@@ -54,6 +57,12 @@ class Accuracies(Frozen):
             return None, summary(list(after.values()))
         return summary(list(before.values())) if before else None, None
 
+    def only_final(self) -> list[str]:
+        """The clients that are in `mean`, but that `change` leaves out because their zero-shot accuracy is unknown."""
+        scored = [client for client, accuracy in self.final.items() if accuracy is not None]
+        lacking = [client for client in scored if self.zero_shot.get(client) is None]
+        return lacking if lacking != scored else []
+
     def unpaired(self) -> int:
         """How many clients `change` leaves out although they have one of the two accuracies."""
         before, after = ({c for c, a in of.items() if a is not None} for of in (self.zero_shot, self.final))
@@ -67,6 +76,23 @@ class Best(Frozen):
     score: str = Field("accuracy", exclude_if=lambda score: score == "accuracy", description="`evaluate.score`")
     validation: float = Field(description="that score on the validation splits of the training owners, 0 to 1")
     mean: Accuracy = Field(None, description="mean over the training owners on their test splits, 0 to 1")
+    left_out: tuple[Name, ...] = Field((), exclude_if=operator.not_, description="who is missing from `mean`")
+
+
+class Absence(Frozen):
+    """An owner that is missing from versions of the model, or from its scores."""
+
+    name: Name = Field(description="of the owner, or of a site that never said which owners it has")
+    site: str = Field(description="empty for a simulated owner")
+    counted: NonNegativeInt = Field(description="number of versions in which an update of it counted")
+    versions: NonNegativeInt = Field(description="number of versions of its variant; 0 if it does not train")
+    unscored: bool = Field(description="its scores of the last version were due, and did not arrive")
+    refused: bool = Field(description="its site has refused, or was refused; `warnings` has the reason")
+
+    @property
+    def never_counted(self) -> bool:
+        """Whether the model was trained wholly without it."""
+        return self.versions > 0 and not self.counted
 
 
 class Report(Frozen):
@@ -81,6 +107,7 @@ class Report(Frozen):
     virtual_seconds: float | None = Field(None, description="virtual seconds; null for a run on the wall clock")
     objective: StoredObjective = Field("single_label", description="decides what accuracy means (docs/labels.md)")
     accuracy: Accuracies
+    missing: tuple[Absence, ...] = Field((), exclude_if=operator.not_, description="who missed versions or scores")
     cross_validated: tuple[Name, ...] = Field(
         (),
         exclude_if=operator.not_,
@@ -121,3 +148,8 @@ class Report(Frozen):
     seed: NonNegativeInt
     code_version: str
     backbone_fingerprint: str
+
+    @property
+    def left_out(self) -> list[str]:
+        """The owners and sites that are missing from the mean accuracy."""
+        return [a.name for a in self.missing if a.unscored and a.name not in self.accuracy.held_out]

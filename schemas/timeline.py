@@ -1,5 +1,6 @@
 """The timeline of a run, version by version, as `quorate report --json` prints it. Times are by the run's clock."""
 
+import operator
 from typing import Literal
 
 from pydantic import Field, NonNegativeInt
@@ -66,6 +67,7 @@ class TimelineRound(Frozen):
     commit_s: float | None = Field(default=None, description="real seconds of storing the version")
     accuracy: dict[Name, float] = Field(default={}, description="per owner and held-out domain, 0 to 1")
     mean: float | None = Field(default=None, description="mean accuracy of the training owners, 0 to 1")
+    left_out: tuple[Name, ...] = Field(default=(), exclude_if=operator.not_, description="who is missing from `mean`")
     loss: float | None = Field(default=None, description="training loss, mean over the updates that arrived")
     validation: float | None = Field(
         default=None,

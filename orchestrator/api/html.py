@@ -6,6 +6,7 @@ from typing import Any
 
 from quorate.orchestrator.formatting import percent, plain
 from quorate.orchestrator.reports import _sections
+from quorate.orchestrator.reports.absences import not_counting
 from quorate.schemas.report import Report
 
 MOST = 40
@@ -64,8 +65,9 @@ def of_result(report: Report, clients: Sequence[Mapping[str, Any]]) -> str:
     reason = f" ({report.reason})" if report.reason else ""
     head = f"{report.run}: {report.status}{reason}, version {report.version}. Accuracy "
     compared = [name for name in COMPARED if any(row.get(name) is not None for row in clients)]
+    lacking = not_counting([*report.left_out, *report.accuracy.only_final()])
     parts = [
-        paragraph(head + " → ".join(map(percent, report.accuracy.change()))),
+        paragraph(head + " → ".join(map(percent, report.accuracy.change())) + lacking),
         table(clients, ("client", "images", "zero_shot", "accuracy", *compared)),
         _verdict(report),
     ]

@@ -10,7 +10,7 @@ from quorate.infra import settings
 from quorate.orchestrator.api.hints import python_hints
 from quorate.orchestrator.api.html import COMPARED, of_result, paragraph
 from quorate.orchestrator.formatting import percent
-from quorate.orchestrator.reports import summary
+from quorate.orchestrator.reports import absences, summary
 from quorate.orchestrator.reports._topics import topics
 from quorate.orchestrator.reports.html.file import write_page
 from quorate.orchestrator.reports.run_catalog import saved_timeline
@@ -76,9 +76,10 @@ class Result:
         if not self._has_scores:
             return f"<quorate.Result {self.name}: version {self.version}, without the scores of its run>"
         change = "accuracy " + " -> ".join(map(percent, self.details.accuracy.change()))
+        lacking = absences.not_counting(self.details.left_out)
         others = {"alone": self.alone, "personal": self.personal}
         change += "".join(f", {name} {percent(value)}" for name, value in others.items() if value is not None)
-        return f"<quorate.Result {self.name}: {self.details.status}, {change}>"
+        return f"<quorate.Result {self.name}: {self.details.status}, {change}{lacking}>"
 
     def _repr_html_(self) -> str:
         if not self._has_scores:
@@ -89,10 +90,10 @@ class Result:
     def details(self) -> Report:
         """Everything that report.json has: bytes, seconds, staleness, and the accuracy of each owner."""
         report = self._require_report()
-        if not (self.is_best and report.best):
-            return report
-        scores = summary.scores_at(Evaluations(self._events), report.best.version)
-        return report.model_copy(update=scores | {"adapter_sha256": None})
+        if not (self.is_best and report.best):  # earlier releases did not store who was missing
+            missing = report.missing or absences.find(self._events, Evaluations(self._events), report.version)
+            return report.model_copy(update={"missing": missing})
+        return summary.at_version(report, self._events, report.best.version).model_copy(update={"adapter_sha256": None})
 
     @cached_property
     def best(self) -> "Result":
@@ -172,6 +173,7 @@ class Result:
         version; seconds: since the start, by the run's clock; accuracy, worst: mean and lowest of the owners;
         held_out: mean of the held-out owners; f1, auc: means over the classes (auc: one-vs-rest);
         validation: mean of the owners on their validation images; epsilon: spent so far, if the run has `privacy`.
+        left_out: who is missing from the means, if anybody is.
         """
         evaluations, spent = Evaluations(self._events), summary.privacy(self._events)
         closed = {e.version: e.at for e in self._events if e.event == "closed"}
@@ -185,6 +187,7 @@ class Result:
                     "held_out": mean(known.held_out.values()),
                     **evaluations.scores(version).model_dump(include={"f1", "auc", "average_precision"}),
                     "validation": evaluations.validation(version),
+                    **({"left_out": names} if (names := evaluations.left_out(version)) else {}),
                     **({"epsilon": spent[version].epsilon if version else 0.0} if spent else {}),
                 })  # fmt: skip
         return rows

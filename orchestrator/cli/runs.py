@@ -1,7 +1,9 @@
 """`quorate runs`. Never imports torch."""
 
 import json
+from collections.abc import Iterator
 from dataclasses import dataclass
+from typing import Any
 
 import click
 from rich.table import Table
@@ -13,7 +15,7 @@ from quorate.orchestrator.cli.actions import coordinator_actions, print_actions
 from quorate.orchestrator.cli.options import JSON
 from quorate.orchestrator.formatting import print_error, print_warning
 from quorate.orchestrator.monitoring.actions import COORDINATOR, HERE, Action, actions
-from quorate.orchestrator.reports import _descent, site_results, site_runs
+from quorate.orchestrator.reports import _descent, absences, site_results, site_runs
 from quorate.orchestrator.reports.run_catalog import RunCatalog
 from quorate.orchestrator.service.follower import NO_ROOM, obstacle
 from quorate.orchestrator.service.spool import Job, Spool
@@ -36,6 +38,11 @@ class Row:
     run: RunTimeline
     scores: tuple[float | None, float | None]
     remark: str
+
+    @property
+    def is_partial(self) -> bool:
+        """Whether it has a mean that lacks some owners."""
+        return bool(self.run.report and self.run.report.left_out) and self.scores[0] is not None
 
 
 @click.command()
@@ -75,7 +82,7 @@ def _print_runs(asking: list[site_runs.OpenRun], to_do: list[Action], *, is_site
     names = sorted(stored | {job.name for job in spool.jobs()})
     rows = [row for name in names if (row := _row(catalog, spool, name, to_do, is_stored=name in stored))]
     if as_json:
-        click.echo(json.dumps([row.run.model_dump(mode="json", include=FIELDS) for row in rows] or own, indent=2))
+        click.echo(json.dumps([_as_json(row.run) for row in rows] or own, indent=2))
     else:
         console = formatting.stdout()
         if asking:
@@ -86,6 +93,8 @@ def _print_runs(asking: list[site_runs.OpenRun], to_do: list[Action], *, is_site
             site_results.print_scores(own, console)
         if rows:
             console.print(_table(rows))
+            for line in _footnotes(rows):
+                formatting.print_lines(console, line, wrap=True)
         elif not (own or asking):
             click.echo(NOT_ASKED if is_site else "no runs here yet: quorate run experiments/demo.yaml")
     warn_if_incomplete(catalog)
@@ -148,12 +157,25 @@ def _submitted(spool: Spool, job: Job, to_do: list[Action]) -> Row:
     return Row(RunTimeline.model_validate(facts | known), scores, remark)
 
 
+def _as_json(run: RunTimeline) -> dict[str, Any]:
+    missing = run.report.model_dump(mode="json", include={"missing"}) if run.report else {}
+    return run.model_dump(mode="json", include=FIELDS) | missing
+
+
+def _footnotes(rows: list[Row]) -> Iterator[str]:
+    if any(row.is_partial for row in rows):
+        yield "* of fewer owners"
+    for run in (row.run for row in rows):
+        if run.report and run.report.missing:
+            yield f"{run.run}: {'; '.join(absences.sentences(run.report.missing))}"
+
+
 def _table(rows: list[Row]) -> Table:
     cells = []
     for row in rows:
         s = row.run
         version = str(s.version) if s.status == "finished" else f"{s.version}/{s.versions}"
-        scores = map(formatting.percent, row.scores)
+        scores = (("*" if row.is_partial else "") + formatting.percent(score) for score in row.scores)
         cells.append((s.run, s.status, version, formatting.ago(s.last), *scores, row.remark))
     return formatting.table(("run", "status", "version", "last", "mean", "worst", ""), cells, left=2, shrink=6)
 

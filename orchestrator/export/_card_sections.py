@@ -3,17 +3,16 @@
 from collections.abc import Iterator
 
 from quorate.orchestrator.export._markdown import table, text
-from quorate.orchestrator.reports import _sections, summary
+from quorate.orchestrator.reports import _sections
 from quorate.orchestrator.reports._tables import Rows
-from quorate.schemas.evaluations import Evaluations
 from quorate.schemas.report import Report
 
 ROOM = _sections.Room(rows=50, is_wide=True)
 
 
-def sections(report: Report, evaluations: Evaluations, version: int) -> Iterator[str]:
-    """The paragraphs for the exported version, which need not be that of the report."""
-    for section in _sections.sections(report.model_copy(update=summary.scores_at(evaluations, version)), ROOM):
+def sections(report: Report) -> Iterator[str]:
+    """The paragraphs for the report of the exported version. A card has no warnings."""
+    for section in _sections.sections(report.model_copy(update={"warnings": ()}), ROOM):
         yield f"## {section.title}"
         if section.sentences:
             yield "\n".join(f"- {text(sentence)}" for sentence in section.sentences)

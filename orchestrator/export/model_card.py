@@ -22,6 +22,8 @@ from quorate.orchestrator.export._card_privacy import (  # noqa: F401 - earlier 
 )
 from quorate.orchestrator.export._markdown import code, table, text
 from quorate.orchestrator.formatting import percent, size
+from quorate.orchestrator.reports import summary
+from quorate.orchestrator.reports.absences import not_counting
 from quorate.orchestrator.reports.confidence_intervals import _grouped_wilson
 from quorate.schemas.adapter import AdapterFacts
 from quorate.schemas.class_scores import ranking_scores
@@ -126,13 +128,15 @@ def write(card: CardData) -> str:
     """The card as Markdown with the header of a model card."""
     evaluations = Evaluations(card.events)
     scores = _scores(evaluations, card.facts.version)
+    report = summary.at_version(card.report, card.events, card.facts.version)
+    unheard = {absence.name for absence in report.missing if absence.never_counted}
     paragraphs = [
-        *_head(card, len(evaluations.clients)),
+        *_head(card, len(evaluations.clients.keys() - unheard)),
         *_use(card, has_held_out=bool(evaluations.held_out & scores.keys())),
         *_data(card, evaluations, scores),
         *_card_lineage.section(card.events),
         *_accuracy(card, evaluations, scores),
-        *_card_sections.sections(card.report, evaluations, card.facts.version),
+        *_card_sections.sections(report),
         *_card_limits.section(card.facts, evaluations.spec.get("error_rate"), is_of_site=bool(card.site)),
         *_method(card),
         *_card_privacy.section(card.facts, card.report, first(card.events, StartedEvent), evaluations),
@@ -237,11 +241,12 @@ def _accuracy(card: CardData, evaluations: Evaluations, scores: Mapping[str, Sco
     group = " Each owner used its own variant, which may be another one." if card.facts.group else ""
     folds = " Models that leave out one fold stand in for it." if evaluations.cross_validated else ""
     ranking = ranking_scores(evaluations.scores(card.facts.version))
+    lacking = text(not_counting(evaluations.unscored(card.facts.version)))
     columns = ("test images", "zero-shot", "accuracy", "95 % interval")
     return [
         "## Accuracy",
         *_personal_accuracy(card, evaluations),
-        f"Version {card.facts.version} on the owners' test images.{group}{folds}",
+        f"Version {card.facts.version} on the owners' test images{lacking}.{group}{folds}",
         *filter(None, [ACCURACY.get(card.facts.objective)]),
         *(f"- {name}: {percent(value)}" for name, value in ranking.items()),
         table(("domain", *columns), [(text(name), *_cells(of_domain)) for name, of_domain in sorted(domains.items())]),

@@ -8,7 +8,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
 from quorate.orchestrator.formatting import listed
-from quorate.orchestrator.reports import _doubt, _sentences, _tables, _trust
+from quorate.orchestrator.reports import _doubt, _sentences, _tables, _trust, absences
 from quorate.orchestrator.reports._tables import Rows
 from quorate.schemas._trust import Trust
 from quorate.schemas.report import Report
@@ -51,7 +51,7 @@ CROSS_VALIDATION = (
 
 def sections(report: Report, room: Room = TERMINAL) -> list[Section]:
     """The sections that have something to say, in the order in which they are shown."""
-    made = (make(report, room) for make in (_folds, _distrust, _failures, _joining, _earlier, _reliability))
+    made = (make(report, room) for make in (_missing, _folds, _distrust, _failures, _joining, _earlier, _reliability))
     return [section for section in made if section.sentences or section.table or section.details]
 
 
@@ -60,6 +60,10 @@ def warnings(report: Report, most: int) -> Iterator[str]:
     yield from (f"warning: {warning}" for warning in report.warnings[:most])
     if len(report.warnings) > most:
         yield f"report.json has all {len(report.warnings)} warnings"
+
+
+def _missing(report: Report, room: Room) -> Section:
+    return Section("missing", "Who was missing", list(absences.sentences(report.missing, report.warnings)))
 
 
 def _folds(report: Report, room: Room) -> Section:

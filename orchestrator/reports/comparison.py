@@ -13,6 +13,7 @@ from typing import Any
 from pydantic import ValidationError
 
 from quorate.orchestrator.formatting import dotted
+from quorate.orchestrator.reports import absences
 from quorate.orchestrator.reports.confidence_intervals import mean_interval
 from quorate.schemas._image_sets import ImageSet
 from quorate.schemas.base import canonical
@@ -39,6 +40,7 @@ class _Run:
     experiment: Experiment
     settings: dict[str, Any]
     images: ImageSet
+    notes: Sequence[str]
 
 
 def compare(journals: Mapping[str, Sequence[Event]]) -> Comparison:
@@ -59,7 +61,7 @@ def compare(journals: Mapping[str, Sequence[Event]]) -> Comparison:
             _group(name, members, _differing(settings[name], settings.values())) for name, members in groups.items()
         ),
         differences=tuple(d for d in differences if d.estimates),
-        notes=tuple(_notes(runs)),
+        notes=(*_notes(runs), *(note for run in runs for note in run.notes)),
     )
 
 
@@ -104,9 +106,8 @@ def _read(name: str, events: Sequence[Event]) -> _Run:
         virtual=totals.started.virtual,
     )
     settings = _numbers(experiment.model_dump(mode="json", exclude={"name", "seed"}))
-    return _Run(
-        line, experiment, {**settings, "code_version": totals.started.code_version}, ImageSet.of(experiment, events)
-    )
+    settings["code_version"] = totals.started.code_version
+    return _Run(line, experiment, settings, ImageSet.of(experiment, events), list(_absences(name, events, totals)))
 
 
 def _numbers(value: Any) -> Any:
@@ -137,6 +138,13 @@ def _belongs(run: _Run, members: Sequence[_Run]) -> bool:
 def _data(run: _Run, runs: Iterable[_Run]) -> dict[str, str]:
     """The images as a setting, named after the first run that had them."""
     return {"images": f"as in {next(r for r in runs if not r.images.has_other_data(run.images)).line.run}"}
+
+
+def _absences(run: str, events: Sequence[Event], totals: Totals) -> Iterator[str]:
+    if totals.evaluations.left_out(totals.version):
+        yield absences.footnote(run)
+    missing = absences.find(events, totals.evaluations, totals.version) if totals.finished else ()
+    yield from (f"{run}: {said}" for said in absences.sentences(missing))
 
 
 def _notes(runs: Sequence[_Run]) -> Iterator[str]:

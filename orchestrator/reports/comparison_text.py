@@ -5,6 +5,7 @@ from collections.abc import Mapping, Sequence
 from rich.console import Console
 
 from quorate.orchestrator.formatting import percent, print_lines, size, table
+from quorate.orchestrator.reports.absences import footnote
 from quorate.schemas.comparison import Comparison, Estimate, SeedGroup
 from quorate.schemas.evaluations import mean
 
@@ -60,6 +61,7 @@ def run_rows(result: Comparison) -> Rows:
         version = str(r.version) if r.status == "finished" else f"{r.version} {r.status}"
         gain = None if r.gain is None else f"{100 * r.gain:+.1f}"
         accuracy = [gain or "–" if m == "gain" else percent(getattr(r, m), unit="") for m in TITLES]
+        accuracy[0] = ("*" if footnote(r.run) in result.notes else "") + accuracy[0]
         seconds = f"{r.seconds:.1f}" + (" v" if mixed and r.virtual else "")
         rows.append((r.run, r.group, str(r.seed), version, *accuracy, size(r.bytes_up), size(r.bytes_down), seconds))
     return head, rows
@@ -67,7 +69,8 @@ def run_rows(result: Comparison) -> Rows:
 
 def estimate_rows(result: Comparison) -> Rows:
     """A row for each group, and for each difference between groups."""
-    rows = [_cells(group.group, group.estimates) for group in result.groups]
+    marks = {r.group: " *" for r in result.runs if footnote(r.run) in result.notes and r.status == "finished"}
+    rows = [_cells(group.group + marks.get(group.group, ""), group.estimates) for group in result.groups]
     rows += [_cells(f"{d.group} - {d.minus}", d.estimates, sign="+") for d in result.differences]
     return ("setting", "seeds", *TITLES.values()), rows
 

@@ -9,6 +9,7 @@ from typing import Any
 
 from quorate.infra.formats.yaml_files import read_mapping
 from quorate.infra.safetensors_header import read_metadata
+from quorate.orchestrator.formatting import listed
 from quorate.orchestrator.reports.screen import Step
 from quorate.orchestrator.storage.more_versions import is_resumable
 from quorate.orchestrator.storage.run_folder import ADAPTER
@@ -16,6 +17,9 @@ from quorate.schemas.benefit import PERSONAL_METHODS
 from quorate.schemas.errors import CodecError, ConfigError
 from quorate.schemas.report import Report
 from quorate.schemas.timeline import RunTimeline
+
+_SUBMITTED = Path(".quorate/service/runs")
+"""The service has a folder here for each submitted run."""
 
 
 def after_run(report: Report, folder: Path, experiment: Mapping[str, Any], file: Path | None = None) -> Iterator[Step]:
@@ -26,6 +30,7 @@ def after_run(report: Report, folder: Path, experiment: Mapping[str, Any], file:
         if experiment.get("sites") and is_resumable(report.status, report.reason, report.code):
             yield Step("try again", f"quorate run --resume {run}")
         return
+    yield from _with_missing_sites(report, folder / "experiment.yaml")
     yield Step("plots (or --verbose)", f"quorate report {run} --html")
     is_sample, has_classes = data_name(experiment) in ("icons", "shapes"), report.objective != "captions"
     if is_sample:
@@ -52,6 +57,16 @@ def data_name(experiment: Mapping[str, Any]) -> str:
 def method_name(experiment: Mapping[str, Any]) -> str:
     """The name of its method; empty if the experiment is unknown."""
     return _name(experiment.get("method"))
+
+
+def _with_missing_sites(report: Report, stored: Path) -> Iterator[Step]:
+    """A new run, which takes a free name. The old one could take no new class, and with masks perhaps no new site."""
+    sites = sorted({a.site for a in report.missing if a.site and a.never_counted and not a.refused})
+    if sites and stored.is_file():
+        purpose = f"when {listed(sites, 1)} {'are' if sites[1:] else 'is'} back"
+        cost = " (spends the privacy budget again)" if report.privacy else ""
+        start = "submit" if (_SUBMITTED / report.run).is_dir() else "run"
+        yield Step(purpose + cost, shlex.join(["quorate", start, str(stored)]))
 
 
 def _uses(report: Report, folder: Path, experiment: Mapping[str, Any], *, is_sample: bool) -> Iterator[Step]:

@@ -22,6 +22,7 @@ from quorate.orchestrator.formatting import (
     wrapped,
 )
 from quorate.orchestrator.reports import _sections, _tables, next_steps, short_report
+from quorate.orchestrator.reports.absences import not_counting
 from quorate.orchestrator.reports.screen import Step, step_lines
 from quorate.orchestrator.reports.verdict import verdicts
 from quorate.orchestrator.storage.journal import read_ends
@@ -172,6 +173,8 @@ def _print_sentences(sentences: Iterable[str], console: Console) -> None:
 
 
 def _figures(report: Report) -> Iterator[str]:
+    if report.left_out and report.accuracy.mean is not None:
+        yield f"mean and worst are of the scored owners{not_counting(report.left_out)}"
     if unpaired := report.accuracy.unpaired():
         yield f"left out of mean and worst: {counted(unpaired, 'owner')} with only one accuracy"
     if report.accuracy.held_out:
@@ -211,7 +214,8 @@ def _budget(report: Report) -> Iterator[str]:
 def notes(report: Report) -> Iterator[str]:
     """Lines on the best version, queries, the privacy budget and warnings, where there is something to say."""
     if (best := report.best) and best.version != report.version:
-        yield f"best by validation: version {best.version}, with a mean of {percent(best.mean)} (best.safetensors)"
+        mean = percent(best.mean) + not_counting(best.left_out)
+        yield f"best by validation: version {best.version}, with a mean of {mean} (best.safetensors)"
     chosen = [(c.name, c.threshold) for c in sorted(report.classes, key=lambda c: c.images) if c.threshold]
     for name, at in chosen[:WEAKEST]:
         scores = f"recall {percent(at.recall)}, precision {percent(at.precision)}"
@@ -266,7 +270,8 @@ def _findings(report: Report) -> Iterator[str]:
         if before is not None and after is not None
     ]
     if changes:
-        yield f"accuracy from zero-shot to version {report.version}: {listed(changes, MOST_CHANGES)}"
+        lacking = "" if report.benefit else not_counting(report.left_out)
+        yield f"accuracy from zero-shot to version {report.version}: {listed(changes, MOST_CHANGES)}{lacking}"
     yield from verdicts(report)
 
 
@@ -332,6 +337,8 @@ def _by_reason(word: str, items: Iterable[tuple[str, str]], width: int) -> Itera
 
 
 def _counts(round_: TimelineRound) -> Iterator[str]:
+    if round_.left_out:
+        yield f"mean of fewer owners{not_counting(round_.left_out)}"
     if round_.group != ALL:
         yield f"variant {round_.group}"
     if round_.retries:

@@ -18,6 +18,7 @@ from quorate.infra.clock import WallClock
 from quorate.infra.runtime import connect_blobs, connect_state, connect_stream
 from quorate.infra.settings import Settings
 from quorate.infra.stream import Entry
+from quorate.orchestrator.reports.absences import saved_report
 from quorate.orchestrator.reports.timeline import OpenRound, TimelineBuilder
 from quorate.orchestrator.storage import keys
 from quorate.orchestrator.storage.commits import LARGEST_EXPERIMENT, Commits
@@ -78,7 +79,7 @@ class RunCatalog:
         """A run without its rounds, which is quick even for a run with many versions."""
         if self._is_saved(name):
             builder = TimelineBuilder(read_ends(FOLDER / name))
-            return _timeline(name, builder, report=read_report(FOLDER / name / REPORT))
+            return _timeline(name, builder, report=saved_report(FOLDER / name))
         versions, commits = self._last_version(name), Commits(name, self.blobs)
         last, final = commits.last(), commits.final()
         events = commits.beginning() if last else []
@@ -186,7 +187,7 @@ def _latest_accuracies(commits: Commits) -> list[float]:
 
 def saved_timeline(folder: Path) -> RunTimeline:
     """The run whose result is in a folder, with all its rounds. Raises ConfigError."""
-    report = read_report(folder / REPORT)
+    report = saved_report(folder)
     return _timeline(report.run, TimelineBuilder(read_journal(folder)), report=report)
 
 

@@ -60,7 +60,7 @@ def worry_lines(worries: Sequence[str], width: int) -> Iterator[str]:
 def step_lines(steps: Sequence[Step], width: int) -> Iterator[str]:
     """A heading, and each purpose with its command. That ends its line, so that it can be copied."""
     yield from ["Next:"] if steps else []
-    column = max((cell_len(step.purpose) for step in steps), default=0)
+    column = max((cell_len(step.purpose) for step in steps if cell_len(step.purpose) <= width // 2), default=0)
     for step in steps:
         command = plain(step.command)
         if cell_len(line := f"  {step.purpose:<{column}}  {command}") <= width:

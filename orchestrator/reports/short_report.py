@@ -16,6 +16,7 @@ from quorate.orchestrator.reports._sentences import (
     points,
 )
 from quorate.orchestrator.reports._topics import topics
+from quorate.orchestrator.reports.absences import not_counting
 from quorate.orchestrator.reports.screen import Step, screen
 from quorate.schemas.benefit import PERSONAL_METHODS, Question
 from quorate.schemas.class_scores import ranking_scores
@@ -50,7 +51,8 @@ def result(report: Report, method: str = "") -> Iterator[str]:
         start = f"Result: the {model} has" if report.status == "finished" else "Its last model has"
         if method in PERSONAL_METHODS and len(accuracy.final) > 1:
             start = f"{'Result: the' if report.status == 'finished' else 'Its last'} personal models have"
-        yield f"{start} an accuracy of {percent(after)}{_zero_shot(before)}."
+        lacking = not_counting([*report.left_out, *accuracy.only_final()])
+        yield f"{start} an accuracy of {percent(after)}{_zero_shot(before)}{lacking}."
         yield from _owners(accuracy)
     yield from _held_out(accuracy)
     if report.objective in ACCURACY and after is not None:
@@ -76,7 +78,7 @@ def worries(report: Report) -> list[str]:
         section.key: [s for s in section.sentences if not isinstance(s, Answer | Detail)]
         for section in _sections.sections(report)
     }
-    first = [*said.pop("trust", []), *report.warnings]
+    first = [*said.pop("missing", []), *said.pop("trust", []), *report.warnings]
     if skipped := sum(report.skipped.values()):
         first.append(f"left out {counted(skipped, 'file')} that cannot be read as images")
     return [*first, *(sentence for sentences in said.values() for sentence in sentences)]
@@ -102,7 +104,8 @@ def _zero_shot(accuracy: float | None) -> str:
 
 
 def _owners(accuracy: Accuracies) -> Iterator[str]:
-    known = {name: value for name, value in accuracy.final.items() if value is not None}
+    unpaired = set(accuracy.only_final())
+    known = {name: value for name, value in accuracy.final.items() if value is not None and name not in unpaired}
     each = ", ".join(f"{name} {percent(value)}" for name, value in known.items())
     if len(known) > 1 and len(each) <= _LONGEST_LIST:
         yield f"Mean of {len(known)} owners: {each}."

@@ -4,6 +4,7 @@ from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable
 from typing import Any
 
+from quorate.orchestrator.reports import absences
 from quorate.orchestrator.reports._trust import trust_at
 from quorate.schemas import events as kinds
 from quorate.schemas._questions import Answers
@@ -88,10 +89,17 @@ def scores_at(evaluations: Evaluations, version: int) -> dict[str, Any]:
     }
 
 
+def at_version(report: Report, events: Collection[Event], version: int) -> Report:
+    """The report with the scores of any version, and with those who were missing up to it."""
+    evaluations = Evaluations(events)
+    missing = absences.find(events, evaluations, version)
+    return report.model_copy(update=scores_at(evaluations, version) | {"missing": missing})
+
+
 def _best(best: dict[str, Any], evaluations: Evaluations) -> Best:
     if evaluations.score != "accuracy":
         best = best | {"score": evaluations.score, "validation": evaluations.validation_score(best["version"]) or 0.0}
-    return Best(**best, mean=evaluations.report(best["version"]).mean)
+    return Best(**best, mean=evaluations.report(best["version"]).mean, left_out=evaluations.left_out(best["version"]))
 
 
 def _warnings(events: Iterable[Event]) -> list[str]:
@@ -125,6 +133,7 @@ def build_report(run: str, events: list[Event], adapter_sha256: str | None) -> R
         code=finished.code,
         objective=started.experiment.get("objective", "single_label"),
         **scores_at(totals.evaluations, totals.version),
+        missing=absences.find(events, totals.evaluations, totals.version),
         seconds=max(0.0, events[-1].wall - events[0].wall),
         virtual_seconds=events[-1].at - totals.started_at if started.virtual else None,
         best=_best(finished.best, totals.evaluations) if finished.best else None,

@@ -59,6 +59,7 @@ class TimelineBuilder:
             accuracies = {
                 "accuracy": self.evaluations.known_at(version),
                 "mean": mean(self.evaluations.at(version).clients.values()),
+                "left_out": self.evaluations.left_out(version),
                 **{name: mean(facts.get(name, ())) for name in REPORTED},
             }
             rounds.append(TimelineRound.model_validate(facts | accuracies))
@@ -86,9 +87,10 @@ class TimelineBuilder:
         match facts := kinds.facts_of(event):
             case kinds.StartedEvent() if self.started is None:
                 self.started, self.start = event, facts
+                self.evaluations.add(event)
             case kinds.ExtendedEvent():
                 self.versions = facts.versions
-            case kinds.Owners() | kinds.EvaluatedEvent():
+            case kinds.Owners() | kinds.InvitedEvent() | kinds.EvaluatedEvent():
                 self.evaluations.add(event)
             case kinds.ClosedEvent():
                 self._close(event, facts)

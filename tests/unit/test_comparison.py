@@ -38,7 +38,7 @@ def journal(
     **changes: Any,
 ) -> list[Event]:
     """A run of one version, with the accuracy of two clients; `sketch` is held out and at 0.25."""
-    asked = experiment(seed=seed, **changes).model_dump(mode="json")
+    asked = experiment(seed=seed, **{"sites": ("ann", "bob")} | changes).model_dump(mode="json")
     zero_shot = {} if before is None else {"zero_shot": before}
     ends = [event("evaluated", 7.0, 1, "ann", accuracy=ann, **zero_shot)] if ann is not None else []
     return [
@@ -46,7 +46,7 @@ def journal(
         event("described", 1.0, 0, clients={"ann": {}, "bob": {}}, held_out=["sketch"]),
         event("asked", 2.0, 0, "ann", task="v0-ann", bytes=1000),
         event("accepted", 3.0, 0, "ann", task="v0-ann", bytes=300),
-        event("closed", 6.0, 1, lags={}, counted=1, weights={}, without=[], updates=[]),
+        event("closed", 6.0, 1, lags={}, counted=1, weights={}, without=[], updates=[("ann", 0)]),
         *ends,
         event("evaluated", 7.0, 1, "bob", accuracy=bob, **zero_shot),
         event("evaluated", 7.0, 1, "sketch", accuracy=0.25),

@@ -42,6 +42,8 @@ def render(comparison: Comparison, journals: Mapping[str, Sequence[Event]]) -> s
 def _points(evaluations: Evaluations) -> Iterator[tuple[str, int, float]]:
     for version in sorted(evaluations.accuracies):
         known = evaluations.at(version)
+        if _lacks_more(evaluations, version):
+            continue
         values = {
             "mean of the owners": mean(known.clients.values()),
             "worst owner": min(known.clients.values(), default=None),
@@ -49,6 +51,12 @@ def _points(evaluations: Evaluations) -> Iterator[tuple[str, int, float]]:
             "held-out owners": mean(known.held_out.values()),
         }
         yield from ((measure, version, value) for measure, value in values.items() if value is not None)
+
+
+def _lacks_more(evaluations: Evaluations, version: int) -> bool:
+    """Whether a version lacks owners that the last one has. Its mean would look like a jump of the accuracy."""
+    last = max(evaluations.accuracies)
+    return not evaluations.known_at(last).keys().isdisjoint(evaluations.left_out(version))
 
 
 def _draw(axes: Axes, comparison: Comparison, curves: Mapping[str, Curve]) -> None:

@@ -70,6 +70,7 @@ class PageData:
     evaluated: the last version with a known accuracy. scores, zero_shot_scores: means over the classes, after the
     training and before it. loss: the mean over the updates of a version. lags: {lag: updates}. bytes_up,
     bytes_down: per round, and at the end what came after the last round. privacy: the spent budget by version.
+    left_out: who is missing from the mean, for the versions that lack somebody.
     """
 
     timeline: RunTimeline
@@ -96,6 +97,7 @@ class PageData:
     causes: tuple[Cause, ...]
     seconds: float
     privacy: Mapping[int, PrivacySpent]
+    left_out: Mapping[int, tuple[str, ...]]
 
     @property
     def shared_domains(self) -> bool:
@@ -134,6 +136,7 @@ def page_data(timeline: RunTimeline, events: Sequence[Event]) -> PageData:
         loss=_curve([(r.version, r.loss) for r in timeline.rounds], times),
         validation=_curve(_validation(evaluations, timeline), times),
         privacy=summary.privacy(events),
+        left_out={v.version: names for v in versions if (names := evaluations.left_out(v.version))},
         lags=totals.lags,
         bytes_up=bytes_up,
         bytes_down=bytes_down,

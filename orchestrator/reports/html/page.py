@@ -12,9 +12,10 @@ import yaml
 from jinja2 import Template
 from markupsafe import Markup
 
-from quorate.orchestrator.formatting import counted
+from quorate.orchestrator.formatting import counted, listed
 from quorate.orchestrator.reports import _sections
 from quorate.orchestrator.reports._sections import Section
+from quorate.orchestrator.reports.absences import not_counting
 from quorate.orchestrator.reports.html import run_tables, templates
 from quorate.orchestrator.reports.html.charts import NAMED, charts
 from quorate.orchestrator.reports.html.confusion import matrix
@@ -25,6 +26,7 @@ from quorate.schemas.events import StartedEvent
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.objective import ACCURACY
 from quorate.schemas.privacy import unit_word
+from quorate.schemas.report import SETTLED
 from quorate.schemas.timeline import RunTimeline
 
 ROWS = 200
@@ -36,7 +38,7 @@ HELD_OUT = 4
 _WARNINGS = 20
 NOTE_LENGTH = 120
 """The most characters of a note. Longer lists of names become a count."""
-_WORRIES = ("trust", "failures")
+_WORRIES = ("missing", "trust", "failures")
 """The sections that stand right below the scores."""
 
 
@@ -64,6 +66,8 @@ def render(data: PageData, pictures: Sequence[Picture] = ()) -> str:
         background=background,
         charts=plots,
         named=NAMED,
+        partial=listed([str(version) for version in data.left_out]),
+        not_counting=not_counting,
         classes=run_tables.classes(data),
         first_classes=CLASSES,
         matrix=matrix(data.classes, data.confusion) if data.confusion else None,
@@ -80,13 +84,14 @@ def _standing(data: PageData, experiment: Mapping[str, Any]) -> str:
     timeline, method = data.timeline, experiment.get("method", {}).get("name")
     parts = [counted(timeline.clients, "owner"), *([counted(len(data.classes), "class")] if data.classes else [])]
     parts += [f"method {method}, seed {experiment.get('seed', '–')}"] if method else []
-    return f"{', '.join(parts)}; {timeline.status}, version {timeline.version} of {timeline.versions}"
+    end = f": {SETTLED}" if timeline.reason == SETTLED else f" of {timeline.versions}"
+    return f"{', '.join(parts)}; {timeline.status}, version {timeline.version}{end}"
 
 
 def _trouble(timeline: RunTimeline) -> list[Section]:
     """A section on an early end and on the warnings of the run, if there is something to say."""
     lines = []
-    if timeline.status != "finished" or timeline.reason:
+    if timeline.status != "finished" or timeline.reason not in ("", SETTLED):
         ending = {"finished": "ended", "failed": "failed", "cancelled": "was cancelled"}.get(timeline.status)
         said = f"the run {ending} at" if ending else "the run has not finished: it is at"
         reason = f": {timeline.reason}" if timeline.reason else ""
@@ -98,15 +103,17 @@ def _trouble(timeline: RunTimeline) -> list[Section]:
 def _scores(data: PageData) -> Iterator[tuple[str, float | None, float | None]]:
     """The scores at the top of the page: their names, and their values before the training and after it."""
     accuracy = data.accuracy
+    left_out = data.left_out.get(data.evaluated or 0, ())
+    unscored, lacking = not_counting(left_out), not_counting([*left_out, *accuracy.only_final()])
     if len(accuracy.final) > 1:
-        yield "accuracy, mean", *accuracy.change()
-        yield "worst owner", *accuracy.change(min)
+        yield f"accuracy, mean{lacking}", *accuracy.change()
+        yield f"worst owner{lacking}", *accuracy.change(min)
     else:
-        yield "accuracy", *accuracy.change()
+        yield f"accuracy{lacking}", *accuracy.change()
     for name, value in ranking_scores(data.scores).items():
-        yield name, ranking_scores(data.zero_shot_scores).get(name), value
+        yield name + unscored, ranking_scores(data.zero_shot_scores).get(name), value
     if data.classes:
-        yield "F1, mean", data.zero_shot_scores.f1, data.scores.f1
+        yield f"F1, mean{unscored}", data.zero_shot_scores.f1, data.scores.f1
     for owner, held in list(accuracy.held_out.items())[:HELD_OUT]:
         yield f"{owner}, held out", held.zero_shot, held.final
 

@@ -1,0 +1,115 @@
+"""Who counts as missing, on journals written by hand."""
+
+from collections.abc import Iterable
+from typing import Any
+
+import pytest
+
+from quorate.orchestrator.reports import short_report, summary
+from quorate.orchestrator.reports.absences import sentences
+from quorate.orchestrator.reports.timeline import TimelineBuilder
+from quorate.schemas.evaluations import Evaluations
+from quorate.schemas.report import Report
+from quorate.schemas.run_records import Event
+from tests.support.card_data import SPLIT, event
+
+
+def begun(owners: Iterable[str] = "abc", sites: Iterable[str] = "abc", **keys: Any) -> list[Event]:
+    started = event("started", experiment={"sites": list(sites), **keys})
+    return [started, event("described", clients=dict.fromkeys(owners, SPLIT), held_out=[])]
+
+
+def version(number: int, asked: Iterable[str], counted: Iterable[str], group: str = "all") -> list[Event]:
+    closed = event("closed", None, number, group=group, updates=[(name, number - 1) for name in counted])
+    return [*(event("asked", name, number - 1, group=group) for name in asked), closed]
+
+
+def scored(number: int, owners: Iterable[str] = "abc") -> list[Event]:
+    return [event("evaluated", name, number, accuracy=0.75, zero_shot=0.5) for name in owners]
+
+
+def report(events: list[Event]) -> Report:
+    return summary.build_report("r", [*events, event("finished", None, events[-1].version, status="finished")], None)
+
+
+def said(events: list[Event]) -> list[str]:
+    return short_report.worries(report(events))
+
+
+ALL_COUNT = version(1, "abc", "abc")
+UNTESTED = event("described", clients={"a": SPLIT, "b": SPLIT, "c": {"train": 3, "test": 0}}, held_out=[])
+OWN_COPY = event("started", site="a", experiment={"sites": ["a", "b"]})
+TURNS = [*version(1, "abc", "a"), *version(2, "a", "b"), *version(3, "b", "c"), *scored(3)]
+HEALTHY = {
+    "not sampled": [*begun(), *version(1, "ab", "ab"), *scored(1)],
+    "no test images": [*begun(), UNTESTED, *ALL_COUNT, *scored(1, "ab")],
+    "withheld": [*begun(), *ALL_COUNT, *scored(1, "ab"), event("evaluated", "c", 1)],
+    "private": [*begun(privacy={"unit": "image"}), *ALL_COUNT, event("unevaluated", "c", 1, base=1)],
+    "no last evaluation": [*begun(), *scored(0, "ab"), *ALL_COUNT],
+    "own copy": [OWN_COPY, begun("a")[1], *scored(1, "a")],
+    "asynchronous": [*begun(rounds={"refill": "at_arrival"}), *TURNS],
+    "simulated stragglers": [*begun(sites=""), *TURNS],
+    "variants": [*begun(), event("asked", "c", group="y"), *version(1, "ab", "ab", "x"), *version(2, "", "c", "y")],
+    "late once": [*begun(), *(e for n in range(1, 7) for e in version(n, "abc", "ab" if n == 3 else "abc"))],
+}
+
+
+@pytest.mark.parametrize("case", HEALTHY)
+def test_nobody_is_missing(case: str) -> None:
+    assert "missing" not in report(HEALTHY[case]).model_dump()
+
+
+def test_a_slow_site_is_named_and_only_the_means_without_it_are_marked() -> None:
+    events = [*begun(), *version(1, "abc", "ab"), *scored(1, "ab"), *version(2, "ab", "abc"), *scored(2)]
+    assert said(events) == ["c counted in 1 of 2 versions"] and not report(events).left_out
+    assert [r.left_out for r in TimelineBuilder(events).rounds()] == [("c",), ()]
+    earlier = summary.at_version(report(events), events, 1)
+    assert list(sentences(earlier.missing)) == ["c counted in 0 of 1 version, and was not scored"]
+
+
+def test_a_late_site_without_a_zero_shot_score_is_in_neither_figure_of_the_headline() -> None:
+    joined = event("joined", None, 1, site="c", clients={"c": SPLIT}, held_out=[])
+    events = [*begun("ab"), *version(1, "ab", "ab"), joined, *version(2, "abc", "abc"), *scored(2, "ab")]
+    events.append(event("evaluated", "c", 2, accuracy=0.1))
+    assert said(events) == ["c counted in 1 of 2 versions"]
+    assert next(short_report.result(report(events))).endswith("75.0 % (50.0 % without training), not counting c.")
+
+
+def test_the_owners_of_a_site_share_a_sentence_on_the_versions_of_their_variant() -> None:
+    both = ["b.1", "b.2"]
+    events = [*begun(["a", *both], "ab"), *version(1, both, both, "x"), *version(2, "a", "a", "y"), *scored(2, "a")]
+    assert said(events) == ["b.1, b.2 counted in 1 of 1 version, but were not scored"]
+    assert {absence.site for absence in report(events).missing} == {"b"}
+
+
+def test_a_hundred_missing_owners_take_four_lines() -> None:
+    owners = [f"o{n:03}" for n in range(101)]
+    events = [*begun(owners, owners), *(e for n in range(1, 11) for e in version(n, owners, owners[10 * n :]))]
+    lines = said([*events, *scored(10, owners[100:])])
+    assert lines[0] == "o000, o001, o002 and 7 more counted in 0 of 10 versions, and were not scored"
+    assert lines[3:] == ["70 more owners missed versions or scores"]
+
+
+def test_a_refusal_is_told_once_and_marks_the_mean() -> None:
+    events = [*begun("ab"), event("refused", site="c", reason="no"), *version(1, "ab", "ab"), *scored(1, "ab")]
+    assert said(events) == ["c did not take part: no"] and report(events).left_out == ["c"]
+
+
+def test_a_simulated_owner_that_never_counted_is_named_once() -> None:
+    events, warning = [*begun(sites=""), *version(1, "abc", "ab"), *scored(1)], "no update of c was counted"
+    assert said(events) == ["c counted in 0 of 1 version"]
+    assert said([*events, event("warned", None, 1, reason=warning)]) == [warning]
+    assert said(events[:-1]) == ["c counted in 0 of 1 version, and was not scored"]
+
+
+def test_a_held_out_owner_without_scores_is_named_and_leaves_the_mean_whole() -> None:
+    held_out, lost = event("described", clients={}, held_out=["s"]), event("unevaluated", "s", 1, base=1)
+    events = [*begun(sites=""), held_out, *ALL_COUNT, *scored(1), lost]
+    assert said(events) == ["s was not scored"] and not report(events).left_out
+
+
+def test_a_second_evaluation_replaces_the_first_and_a_lost_one_does_not() -> None:
+    earlier = event("evaluated", "a", 1, accuracy=0.1, validation=0.1, tail=0.1, tail_examples=2)
+    twice = [*begun(), *ALL_COUNT, earlier, *scored(1), event("unevaluated", "b", 1, base=1)]
+    assert report(twice) == report([*begun(), *ALL_COUNT, *scored(1)])
+    assert Evaluations(twice).validation(1) is None
