@@ -68,4 +68,6 @@ class Comparison(Frozen):
     runs: tuple[ComparedRun, ...]
     groups: tuple[SeedGroup, ...]
     differences: tuple[Difference, ...] = ()
-    notes: tuple[str, ...] = Field((), exclude_if=operator.not_, description="which runs had other test images")
+    notes: tuple[str, ...] = Field(
+        (), exclude_if=operator.not_, description="which runs lack owners or had other images"
+    )

@@ -19,9 +19,6 @@ from quorate.schemas.run_records import LedgerEntry
 Accuracy = float | None
 """The share of images that are classified correctly, 0 to 1; null if it is unknown."""
 
-SETTLED = "the model has settled"
-"""The reason of a run that has finished because further versions would hardly change its model."""
-
 
 class HeldOut(Frozen):
     """A domain that nobody trains on."""

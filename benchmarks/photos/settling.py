@@ -16,6 +16,7 @@ import quorate
 from benchmarks import markdown
 from benchmarks.photos.experiments import LAST_ONLY, Changes
 from quorate.infra import logs
+from quorate.orchestrator.discovery.new_experiment import MIN_UPDATES, TOLERANCE
 from quorate.schemas.report import Report
 
 ERROR_RATE = 0.1
@@ -70,7 +71,8 @@ def against_all_rounds(run: Run) -> Figures:
 
 def with_slow_owners(run: Run, counts: tuple[int, ...]) -> Figures:
     """Each owner's own accuracy after 20 rounds without a straggler, and in the runs in which it is the slow one."""
-    arms: dict[str, Changes] = {f"{n} updates": {"tolerance": 1, "min_updates": n} for n in counts} | {"as written": {}}
+    arms: dict[str, Changes] = {f"{n} updates": {"tolerance": 1, "min_updates": n} for n in counts}
+    arms["as written"] = {"tolerance": TOLERANCE, "min_updates": MIN_UPDATES}
     for owner, accuracy in run(rounds={"tolerance": 0}).accuracy.final.items():
         yield "nobody is slow", 100 * (accuracy or 0.0)
         Path("trace.json").write_text(json.dumps({owner: SLOW_S}), encoding="utf-8")

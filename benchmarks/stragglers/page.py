@@ -6,8 +6,21 @@ from benchmarks.markdown import place, table, verdict
 from benchmarks.stragglers.cases import CASES, GOAL_DEADLINES, LIMIT_DEADLINES, Case
 from benchmarks.stragglers.results import Measured, Trial
 
-HEADS = ["case", "time", "versions", "MB", "accuracy", "names the site", "load", "time ratio", "bytes ratio", "goal"]
+HEADS = [
+    "case",
+    "time",
+    "run",
+    "versions",
+    "MB",
+    "accuracy",
+    "names the site",
+    "load",
+    "time ratio",
+    "bytes ratio",
+    "goal",
+]
 LEGEND = (
+    "The time is from `submit` to the printed result; `run` is the time in the report, without starting Python. "
     "Each cell has the median run of this checkout, and in brackets that of the other release. With a dead site, the "
     f"goal is the healthy time plus {GOAL_DEADLINES} deadlines, and a run is cancelled after {LIMIT_DEADLINES}."
 )
@@ -49,9 +62,10 @@ def duration(trial: Trial) -> str:
 
 def _cells(case: Case, trial: Trial) -> list[str]:
     accuracy = named = "-"
+    run_s = f"{trial.report_seconds:.0f} s" if trial.has_result else "-"
     if trial.has_result and trial.accuracy is not None:
         owners = sum(score is not None for score in trial.accuracies.values())
         accuracy = f"{100 * trial.accuracy:.1f} % of {owners} owners"
     if trial.has_result and case.trouble not in ("healthy", "slow-lines"):
         named = "yes" if trial.naming else "no"
-    return [duration(trial), str(trial.version), f"{trial.bytes / 1e6:.0f}", accuracy, named, f"{trial.load:g}"]
+    return [duration(trial), run_s, str(trial.version), f"{trial.bytes / 1e6:.0f}", accuracy, named, f"{trial.load:g}"]

@@ -10,9 +10,10 @@ from quorate.orchestrator.cli.options import REPORT_JSON, VERBOSE
 from quorate.orchestrator.cli.run import print_result
 from quorate.orchestrator.formatting import print_error, print_note
 from quorate.orchestrator.monitoring.progress_display import before_summary
+from quorate.orchestrator.reports.absences import saved_report
 from quorate.orchestrator.service.follower import Follower
 from quorate.orchestrator.service.spool import Spool
-from quorate.orchestrator.storage.run_folder import FOLDER, REPORT, read_report
+from quorate.orchestrator.storage.run_folder import FOLDER, REPORT
 from quorate.schemas.errors import ConfigError
 
 
@@ -30,7 +31,7 @@ def watch(name: str, as_json: bool, verbose: bool) -> None:
             _follow(Follower(spool, job, console, verbose=verbose, actions=coordinator_actions))
     elif not (FOLDER / name / REPORT).exists():
         raise ConfigError(f"no run {name!r} was submitted in this folder", hint="quorate runs lists all runs")
-    report = read_report(FOLDER / name / REPORT)
+    report = saved_report(FOLDER / name)
     print_result(report, FOLDER / name, as_json=as_json, verbose=verbose)
     if report.status != "finished":
         sys.exit(1)

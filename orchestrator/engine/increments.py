@@ -51,8 +51,9 @@ def warn_of_latecomers(state: RunState, clients: Iterable[str], at: float) -> No
 
 
 def warn_of_unheard(state: RunState, at: float) -> None:
-    """Record a warning if the last version lacks the images of some simulated clients. Reports name the sites."""
-    if missing := sorted(c for c, site in state.roster.sites.items() if not site and c not in state.private):
+    """Record a warning if the last version lacks the images of some clients. Reports name sites that were asked."""
+    asked_at_sites = {client for client in state.ledger.entries if state.roster.sites.get(client)}
+    if missing := sorted(_of_willing_sites(state) - state.private.keys() - asked_at_sites):
         reason = (
             f"no update of {_named(missing)} was counted, so the model has not learned from their images (raise "
             "rounds.in_flight and rounds.quorum)"

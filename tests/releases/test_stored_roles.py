@@ -1,9 +1,10 @@
-"""What release 0.13.0 stored for runs with `roles` and `tables` opens whole.
+"""What releases 0.13.0 and 0.15.1 stored for runs with `roles` and `tables` opens whole.
 
 `runs_of_0_13.tar.xz` is a folder in which commit 39ece9cd ran `logistic` twice on the backbone `tiny`: to its end, and
 until it was interrupted after version 2 of 4. A table of patients, whose ids begin anew at each owner, gives the
 classes and the split. expected.json has what that commit said. The experiments have relative paths. Lock files and the
-cached listings are left out.
+cached listings are left out. `runs_of_0_15.tar.xz` is the same from commit 44fba963, which writes format 5. Its run was
+interrupted while the update of a slow owner was on its way.
 """
 
 import json
@@ -17,9 +18,12 @@ import quorate
 from tests.support.objectives import command
 
 
+@pytest.mark.parametrize("release", ["0_13", "0_15"])
 @pytest.mark.parametrize("run", ["finished", "interrupted"])
-def test_a_run_ends_and_answers_as_in_its_release(run: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    with tarfile.open(Path(__file__).with_name("runs_of_0_13.tar.xz")) as sample:
+def test_a_run_ends_and_answers_as_in_its_release(
+    release: str, run: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    with tarfile.open(Path(__file__).with_name(f"runs_of_{release}.tar.xz")) as sample:
         sample.extraction_filter = getattr(tarfile, "data_filter", None)  # Python 3.11.3 and older have none
         sample.extractall(tmp_path)
     monkeypatch.chdir(tmp_path)

@@ -16,7 +16,7 @@ from quorate.orchestrator.reports.run_catalog import saved_timeline
 from quorate.orchestrator.service.spool import Service, Spool, Submission
 from quorate.orchestrator.storage import run_folder
 from quorate.orchestrator.storage.journal import read_journal
-from quorate.schemas.report import SETTLED
+from quorate.schemas.decisions import SETTLED
 from tests.support.card_data import told
 from tests.support.format_runs import printed
 from tests.support.formats import assert_recorded, shape_of

@@ -2,6 +2,7 @@
 
 from abc import abstractmethod
 from collections.abc import Mapping
+from functools import lru_cache
 
 import torch
 from torch import nn
@@ -146,10 +147,16 @@ def _unpacked(total: torch.Tensor, start: torch.Tensor) -> tuple[torch.Tensor, t
 
 def symmetric(triangle: torch.Tensor, size: int) -> torch.Tensor:
     """The symmetric matrix (size, size) with this upper triangle."""
-    matrix = triangle.new_zeros(size, size)
+    return triangle.index_select(0, _places_in_triangle(size).to(triangle.device)).view(size, size)
+
+
+@lru_cache(maxsize=2)
+def _places_in_triangle(size: int) -> torch.Tensor:
+    """Where each element of a symmetric matrix is in its upper triangle: (size * size,)."""
+    places = torch.empty(size, size, dtype=torch.int64)
     i, j = torch.triu_indices(size, size)
-    matrix[i, j] = matrix[j, i] = triangle
-    return matrix
+    places[i, j] = places[j, i] = torch.arange(len(i))
+    return places.flatten()
 
 
 def _initial(model: Tensors) -> Tensors:

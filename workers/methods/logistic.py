@@ -180,15 +180,13 @@ class Logistic(Method):
     def form(self, model: Tensors) -> Tensors:
         """The sums."""
         classes, widths = len(model["weight"]), _widths(model)
-        triangles = [torch.empty((width + 1) * (width + 2) // 2, device="meta") for width in widths]
-        once = _by_part(GRAM, triangles) | {COUNTS: torch.empty(classes, device="meta")}
+        shapes = _shapes_by_part(GRAM, [((width + 1) * (width + 2) // 2,) for width in widths]) | {COUNTS: (classes,)}
         if CHOICES in model:
-            once |= _by_part(SKETCH, [torch.empty(w + 1, len(_sketch.columns(w)), device="meta") for w in widths])
-        shapes: dict[str, tuple[int, ...]] = {}
+            shapes |= _shapes_by_part(SKETCH, [(width + 1, len(_sketch.columns(width))) for width in widths])
         for solver in self._solvers_of(model):
             shapes |= dict(zip(solver.names(PRODUCTS), solver.shapes(classes), strict=True))
             shapes[solver.scores] = (solver.count,)
-        return once | {name: torch.empty(shape, device="meta") for name, shape in shapes.items()}
+        return {name: torch.empty(shape, device="meta") for name, shape in shapes.items()}
 
     def train(self, client: Client) -> Update:
         """Move the targets one step, score the candidates, and send how the client's sums have changed."""
@@ -360,6 +358,12 @@ def _by_part(name: str, parts: _admm.Parts) -> Tensors:
     """The tensor of the embedding, and those of the statistics as one."""
     first, *others = parts
     return {name: first, INNER + name: torch.stack(others)} if others else {name: first}
+
+
+def _shapes_by_part(name: str, parts: Sequence[tuple[int, ...]]) -> dict[str, tuple[int, ...]]:
+    """The shapes of `_by_part`. To stack meta tensors, torch would spend seconds on importing its compiler."""
+    first, *others = parts
+    return {name: first, INNER + name: (len(others), *others[0])} if others else {name: first}
 
 
 def _marks(examples: Examples) -> torch.Tensor:

@@ -22,11 +22,11 @@ from quorate.orchestrator.reports.html.confusion import matrix
 from quorate.orchestrator.reports.html.data import PageData
 from quorate.orchestrator.reports.html.pictures import Picture
 from quorate.schemas.class_scores import ranking_scores
+from quorate.schemas.decisions import SETTLED
 from quorate.schemas.events import StartedEvent
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.objective import ACCURACY
 from quorate.schemas.privacy import unit_word
-from quorate.schemas.report import SETTLED
 from quorate.schemas.timeline import RunTimeline
 
 ROWS = 200
