@@ -1,7 +1,7 @@
 """The section `rounds` of an experiment."""
 
 import operator
-from typing import Annotated, Literal, Self
+from typing import Annotated, Any, Literal, Self
 
 from pydantic import Field, PositiveFloat, PositiveInt, model_validator
 
@@ -58,7 +58,7 @@ class Rounds(Frozen):
 
     @model_validator(mode="before")
     @classmethod
-    def _raise_quorum_to_floor(cls, values: object) -> object:
+    def _raise_quorum_to_floor(cls, values: Any) -> Any:
         """What `init` writes for three owners has the quorum 2, and `rounds.floor=3` must still work with it."""
         match values:
             case {"min_updates": int(least), "floor": int(floor), "quorum": int(quorum)} if least and floor > quorum:

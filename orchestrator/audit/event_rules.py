@@ -79,6 +79,7 @@ class History:
     merges: dict[str, list[int]] = field(default_factory=lambda: defaultdict(list))
     lags: Counter[int] = field(default_factory=Counter)
     entered: dict[str, float] = field(default_factory=dict)
+    offline: set[str] = field(default_factory=set)
     is_protected: bool = False
     change: float | None = None
 
@@ -155,8 +156,19 @@ class History:
         self.in_flight.add(key)
         self.tried[group].add(client)
         self.asked[group] += 1
-        if len(self.in_flight) > self.spec.in_flight:
+        if len(self.in_flight) > self.spec.in_flight + self._without_slot():
             self.report(f"{len(self.in_flight)} owners were in flight with {task}; the limit is {self.spec.in_flight}")
+
+    def _without_slot(self) -> int:
+        """With `min_updates`, the clients in flight at offline sites. A client is named after its site."""
+        prefixes = tuple(f"{site}." for site in self.offline if self.spec.min_updates)
+        return sum(f"{client}.".startswith(prefixes) for _, client in self.in_flight) if prefixes else 0
+
+    def _offline(self, event: Event) -> None:
+        self.offline.add(event.facts["site"])
+
+    def _online(self, event: Event) -> None:
+        self.offline.discard(event.facts["site"])
 
     def _answered(self, event: Event) -> None:
         if event.facts.get("kind") != "train":  # the rules do not cover the start and evaluations
@@ -308,7 +320,7 @@ def _key(event: Event) -> Key:
 
 _RULES: dict[str, Callable[[History, Event], None]] = {
     "started": History._started, "extended": History._extended, "refused": History._refused,
-    "invited": History._invited,
+    "invited": History._invited, "offline": History._offline, "online": History._online,
     "described": History._described, "joined": History._described, "asked": History._asked,
     "answered": History._answered, "accepted": History._admitted, "late": History._admitted,
     "rejected": History._rejected, "lost": History._lost, "retried": History._retried, "closed": History._closed,

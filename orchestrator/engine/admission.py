@@ -27,7 +27,7 @@ from quorate.orchestrator.simulation.simulator import Simulator
 from quorate.orchestrator.storage import keys
 from quorate.orchestrator.storage.commits import Commits
 from quorate.schemas.errors import RunFailed
-from quorate.schemas.messages import ClientResult, Manifest, Rejected
+from quorate.schemas.messages import OVERDUE, ClientResult, Manifest, Rejected
 from quorate.schemas.run_records import Accepted, Held, OpenTask
 from quorate.workers.pipeline import open_update
 from quorate.workers.tensors import Tensors, size
@@ -220,6 +220,8 @@ class Admission:
     def _record_loss(self, task: OpenTask, client: str, at: float, reason: str) -> None:
         if task.kind == "train":
             self.state.ledger.count((client,), lost=1)
+            if reason.startswith(OVERDUE):
+                self.state.ledger.give_up((client,))
         record_lost(self.state, task, at, reason, [client])
 
     def _check_start(self, task: OpenTask, client: str, reason: str) -> None:

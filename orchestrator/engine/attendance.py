@@ -124,7 +124,7 @@ class Attendance:
         """Whether a round, or the last evaluation, stays below its floor without these sites."""
         state = self.state
         if not state.has_last_version():
-            return any(self._round_needs(absent, group) for group in state.groups_in_turn())
+            return any(self._round_needs(absent, group) for group in state.groups_online())
         evaluating = {t.site for t in state.open.values() if t.kind == "evaluate" and t.base == state.version}
         present = [site for site in state.roster.sites.values() if site not in absent and site not in state.refused]
         return not evaluating.isdisjoint(absent) and len(present) < self.spec.floor

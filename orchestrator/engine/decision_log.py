@@ -189,6 +189,9 @@ class DecisionLog:
     def _expire(self, decision: Expired, at: float) -> None:
         if task := self.state.expire(decision.task_id):
             record_lost(self.state, task, at, decision.reason)
+            overdue_s = at - self.state.expires_at(task)
+            if task.kind == "train" and 0 <= overdue_s < self.state.spec.deadline_s:  # else the loop was away itself
+                self.state.ledger.give_up(task.clients)
 
     def _retry(self, decision: Retried, at: float) -> None:
         state, group = self.state, decision.group

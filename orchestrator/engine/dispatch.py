@@ -66,6 +66,8 @@ class Dispatcher:
         self.attendance.check(now)
         for task_id in self.state.open.due(now):
             task = self.state.open[task_id]
+            if self.state.spec.min_updates:
+                self.attendance.monitor.suspect(task.site)
             self.decisions.expire(task, self.state.expiry_reason(task))
 
     def decide_replayed(self) -> None:

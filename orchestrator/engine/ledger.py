@@ -7,6 +7,9 @@ from quorate.schemas.run_records import LedgerEntry
 
 _EMPTY = LedgerEntry()
 
+MAX_FAILURES = 2
+"""After so many tasks in a row without an update that counts, a client is failing."""
+
 
 @dataclass
 class Ledger:
@@ -16,7 +19,7 @@ class Ledger:
     entries: dict[str, LedgerEntry] = field(default_factory=dict)
     staleness: dict[int, int] = field(default_factory=dict)
     revealed: dict[str, int] = field(default_factory=dict)
-    failing: set[str] = field(default_factory=set, compare=False)
+    failures: dict[str, int] = field(default_factory=dict, compare=False)
 
     def count(self, clients: Iterable[str], **changes: float) -> None:
         """Change the numbers of these clients, e.g. `rejected=1`."""
@@ -24,8 +27,16 @@ class Ledger:
             entry = self.entries.get(client, _EMPTY)
             new = {name: getattr(entry, name) + change for name, change in changes.items()}
             self.entries[client] = entry.model_copy(update=new)
-            if changes.get("lost", 0) > 0 or changes.get("rejected", 0) > 0:
-                self.failing.add(client)
+            if failed := int(changes.get("lost", 0) + changes.get("rejected", 0)):  # -1 if a lost update arrives
+                self.failures[client] = max(0, self.failures.get(client, 0) + failed)
+
+    def give_up(self, clients: Iterable[str]) -> None:
+        """Treat these clients as failing at once, because they have used up the time of a task."""
+        self.failures |= dict.fromkeys(clients, MAX_FAILURES)
+
+    def is_failing(self, client: str) -> bool:
+        """Whether the run no longer waits for a client. That ends with its next accepted update."""
+        return self.failures.get(client, 0) >= MAX_FAILURES
 
     def add_weights(self, weights: Mapping[str, float], lags: Mapping[int, int]) -> None:
         """Add the discounted weights of each client, and how many counted updates had which lag."""

@@ -175,6 +175,8 @@ class Loop:
         if state.pause:
             self._check_finish_flag()
         if self.must_finish and state.stopped != ON_REQUEST:
+            for site in state.awaited_sites(self.clock.now()):
+                self.attendance.monitor.suspect(site)
             return self._stop(ON_REQUEST)
         if not self.spec.tolerance or state.has_last_version() or any(r.batches for r in state.rounds.values()):
             return
@@ -209,7 +211,7 @@ class Loop:
         While a worker refines the model of a closed round, these are the others if the method `ensembles`, and else
         none. Rounds that are being refined make the next versions, so that no round closes after the last one.
         """
-        closing, groups = self.state.closing, self.state.groups_in_turn()
+        closing, groups = self.state.closing, stragglers.groups_to_serve(self.state)
         if closing and not self.plan.method.traits.ensembles:
             return []
         left = self.plan.versions - self.state.version - len(closing)

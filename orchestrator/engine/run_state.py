@@ -41,7 +41,7 @@ class RunState(TaskState):
     ledger: Ledger = field(default_factory=Ledger)
     private: dict[str, BlobRef] = field(default_factory=dict)
     own_models: dict[str, BlobRef] = field(default_factory=dict)
-    changes: dict[str, float] = field(default_factory=dict)
+    changes: dict[str, float] = field(default_factory=dict, kw_only=True)
     validation: Validation = field(default_factory=Validation)
     stopped: str = ""
     least: int = 1
@@ -65,7 +65,7 @@ class RunState(TaskState):
         self.version, self.seq, self.validation, self.stopped = commit.version, commit.seq, commit.validation, ""
         self.private, self.refused, self.pause, self.excuses = dict(commit.private), dict(commit.refused), None, {}
         self.own_models, self.changes = dict(commit.own_models), dict(commit.changes)
-        self.offline = frozenset(commit.offline)
+        self.offline, self.has_newcomers = frozenset(commit.offline), False
         self.closing = {refining.group: refining for refining in commit.refining}
         self.roster = groups.Roster.of(commit.descriptions, commit.assignment, models)
         self.rounds = {group: commit.rounds.get(group, fresh) for group in models}
@@ -78,11 +78,11 @@ class RunState(TaskState):
         self.ledger = Ledger(
             self.ledger.max_updates, dict(commit.ledger), dict(commit.staleness), dict(commit.revealed)
         )
-        self.ledger.failing = set(commit.failing)
+        self.ledger.failures = dict(commit.failures)
 
     def dump(self) -> dict[str, Any]:
         """The fields of a commit that hold tasks and clients, right after a version has opened."""
-        failing = self.ledger.failing if self.spec.min_updates or self.spec.tolerance else ()  # others do not use it
+        failures = self.ledger.failures if self.spec.min_updates or self.spec.tolerance else {}  # others do not use it
         return {
             "version": self.version, "seq": self.seq, "open": tuple(self.open.values()), "rounds": self.rounds,
             "expired": tuple(self.expired.values()), "held": tuple(self.held.values()), "finished": self.finished,
@@ -90,7 +90,7 @@ class RunState(TaskState):
             "staleness": self.ledger.staleness, "revealed": self.ledger.revealed, "refused": self.refused,
             "accepted": tuple(self.accepted.values()), "refining": tuple(self.closing.values()),
             "validation": self.judged(), "own_models": self.own_models, "changes": self.changes,
-            "offline": tuple(sorted(self.offline)), "failing": tuple(sorted(failing)),
+            "offline": tuple(sorted(self.offline)), "failures": failures,
         }  # fmt: skip
 
     # --- questions
@@ -191,6 +191,7 @@ class RunState(TaskState):
         if decision.tasks and decision.tasks[0].kind != "train":
             return  # evaluations are not numbered: they must not change what is drawn for training
         current, clients = self.rounds[decision.group], tuple(c for task in decision.tasks for c in task.clients)
+        self.has_newcomers = False
         self.seq += len(decision.tasks)
         self.ledger.count(clients, asked=1)
         more = {
@@ -311,13 +312,14 @@ class RunState(TaskState):
         for site in sorted(self.offline.symmetric_difference(sites)):
             self.journal.record("offline" if site in sites else "online", at, self.version, site=site)
         back = self.offline.difference(sites)
-        self.ledger.failing -= {client for client, site in self.roster.sites.items() if site in back}
+        self.ledger.failures = {c: n for c, n in self.ledger.failures.items() if self.roster.sites.get(c) not in back}
         self.offline = frozenset(sites)
 
     def add_site(self, found: Description) -> None:
         """Let the clients of a site that joined after version 0 take part."""
         self.commit = self.commit.model_copy(update={"descriptions": (*self.commit.descriptions, found)})
         self.roster = groups.Roster.of(self.commit.descriptions, self.model.assignment, self.rounds)
+        self.has_newcomers = bool(self.spec.min_updates)
 
     # --- arrivals
 
@@ -350,5 +352,5 @@ class RunState(TaskState):
         if result.private is not None and self.private.get(result.client) == task.private.get(result.client):
             self.private[result.client] = result.private  # a late answer to an older state must not undo it
         self.ledger.count((result.client,), **({"late": 1} if self.lag(task) else {"accepted": 1}))
-        self.ledger.failing.discard(result.client)
+        self.ledger.failures.pop(result.client, None)
         return accepted

@@ -47,7 +47,7 @@ class Scheduler:
         there = [client for client in free if client not in away]
         if not there and (self.spec.refill == "at_arrival" or self.next_return(group) < inf):
             return False
-        picked = self._pick(there, budget, group)
+        picked = self._pick_online_first(there, budget, group)
         if not picked and self.spec.refill == "at_arrival":
             return False
         stack = self.spec.clients_per_task > 1 and may_stack(self.plan, self.state, group)
@@ -133,6 +133,14 @@ class Scheduler:
     def away(self) -> dict[str, float]:
         """The simulated clients that are absent, and when each comes back."""
         return self.simulator.away(self.state.roster.sites, self.clock.now())
+
+    def _pick_online_first(self, free: list[str], budget: int, group: str) -> list[str]:
+        """With `min_updates`, clients of offline sites get only the slots that are left."""
+        if not (self.spec.min_updates and self.state.offline):
+            return self._pick(free, budget, group)
+        offline = [client for client in free if self.state.roster.sites[client] in self.state.offline]
+        online = [client for client in free if client not in offline]
+        return [*self._pick(online, budget, group), *offline][:budget]
 
     def _pick(self, free: list[str], budget: int, group: str) -> list[str]:
         # Whatever a selector returns, only free clients are asked, each once, within the budget.

@@ -19,7 +19,7 @@ class SiteMonitor:
     """Watches the sites of one run. limit_s: how long one may be silent.
 
     answered: sites that have sent something since the last check. claimed: sites whose workers hold their claims.
-    suspects: sites whose last task has lost its heartbeats. Their claims prove nothing, because the worker may hang.
+    suspects: sites whose last task has lost its heartbeats or is overdue. Their workers may hang despite a claim.
     """
 
     def __init__(self, store: StateStore, limit_s: float) -> None:
@@ -36,7 +36,7 @@ class SiteMonitor:
             self.answered.add(site)
 
     def suspect(self, site: str | None) -> None:
-        """Note that a task of a site has lost its heartbeats."""
+        """Do not trust the claim of a site until it works or answers again."""
         if site:
             self.suspects.add(site)
 

@@ -97,12 +97,13 @@ class Startup:
             self._encode(ref, descriptions)
         models = {group: self.commits.put_model(0, tensors) for group, tensors in state.tensors.items()}
         self.lease.renew(0)  # so that a store without this value is one that was emptied
+        offline = self.tasks.record_offline()
         commit = Commit(
             run=self.run, version=0, at=self.clock.now(), began=self.clock.now(), setting=ref,
             descriptions=descriptions, open=self.missing, models={0: models}, assignment=dict(state.assignment),
             cursor=self.tasks.cursor, selector=self.plan.selector.dump(), refused=self.tasks.refused,
             server=self.commits.put_model(0, state.server) if state.server else None,
-            journal=self.commits.put_journal(0, self.journal.events), offline=tuple(sorted(self.tasks.silent_sites())),
+            journal=self.commits.put_journal(0, self.journal.events), offline=offline,
         )  # fmt: skip
         try:
             return self.commits.write(commit)
@@ -205,7 +206,12 @@ class Startup:
         agree = len(descriptions) > 1 and len({classes_of([d]) for d in descriptions}) == 1
         knows_classes = agree or experiment.model.classes is not None or not FEWEST_CLASSES[experiment.objective]
         has_quorum = self._active_clients(descriptions) >= experiment.rounds.quorum
-        return has_quorum and knows_classes and not needs_all_sites(self.plan)
+        return has_quorum and knows_classes and not needs_all_sites(self.plan) and not self._awaits_approval()
+
+    def _awaits_approval(self) -> bool:
+        """Whether an owner gets all of `start_s` to approve, because the run may be over soon after its start."""
+        is_pending = any(trouble.kind == "approval" for trouble in self.tasks.troubles.values())
+        return is_pending and bool(self.plan.experiment.rounds.min_updates)
 
     def _awaits_classes(self, descriptions: Collection[Description]) -> bool:
         """Whether the sites differ in their classes, so that an offline one may have a class that it cannot add later.

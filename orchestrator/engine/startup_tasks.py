@@ -54,9 +54,12 @@ class StartupTasks(TaskState):
             return self.start_s
         return self.spec.deadline_s if self.spec.min_updates else max(self.spec.deadline_s, ABSENT_S)
 
-    def silent_sites(self) -> set[str]:
-        """The sites that owe an answer and have no worker."""
-        return self.monitor.silent_since.keys() - self.monitor.claimed
+    def record_offline(self) -> tuple[str, ...]:
+        """Record and return the sites that still owe an answer and have no worker."""
+        offline = tuple(sorted(self.monitor.silent_since.keys() - self.monitor.claimed))
+        for site in offline:
+            self.journal.record("offline", self.clock.now(), 0, site=site)
+        return offline
 
     def ask(
         self,

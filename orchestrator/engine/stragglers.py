@@ -1,6 +1,6 @@
 """Says which slow clients a round waits for, and whether the model has settled for all live ones (docs/rounds.md).
 
-A client is live unless its site is offline or its last task has failed. It is done when it has counted
+A client is live unless its site is offline or its tasks keep failing. It is done when it has counted
 `rounds.min_updates` times, and the version with its last update has changed the model by less than `rounds.tolerance`.
 """
 
@@ -21,15 +21,14 @@ def awaited_tasks(state: RunState, group: str, now: float) -> list[OpenTask]:
     """The tasks for which the round of a group stays open, even after its grace period and its deadline."""
     if not state.spec.min_updates:
         return []
-    live, joining = _live_tasks(state), joining_tasks(state, now)
-    progress = state.progress(group)
-    own = [task for task in live if task.group == group]
+    live = [task for task in _live_tasks(state) if task.group == group]
+    progress, joining = state.progress(group), joining_tasks(state, now)
     if progress.accepted < min(state.round_numbers(group).floor, progress.asked) or progress.clients_needed:
-        return own
+        return live
     if all(_is_done(state, client) for client in state.accepted_clients()):  # more versions would not help these
         return joining + [task for task in live if not all(_is_done(state, client) for client in task.clients)]
     versions_left = state.spec.versions - state.version
-    nearly_stale = [task for task in own if state.lag(task) >= state.spec.max_staleness]
+    nearly_stale = [task for task in live if state.lag(task) >= state.spec.max_staleness]
     last_chance = [task for task in live if max(_lacking(state, client) for client in task.clients) >= versions_left]
     return nearly_stale + last_chance + (joining if state.spec.min_updates + 1 >= versions_left else [])
 
@@ -37,6 +36,21 @@ def awaited_tasks(state: RunState, group: str, now: float) -> list[OpenTask]:
 def awaited_until(state: RunState, group: str, now: float) -> float | None:
     """When the first of the awaited tasks is given up; None if there are none."""
     return min((given_up_at(state, task) for task in awaited_tasks(state, group, now)), default=None)
+
+
+def groups_to_serve(state: RunState) -> list[str]:
+    """The groups that may make the next version. The last versions are kept for those whose clients need them."""
+    groups = state.groups_online()
+    if not state.spec.min_updates or len(groups) == 1:
+        return groups
+    needs, unmerged = dict.fromkeys(groups, 0), state.accepted_clients()
+    for client in _live_clients(state, ()):
+        merged = state.ledger.participations(client) - (client in unmerged)
+        group = state.group_of(client)
+        needs[group] = max(needs[group], state.spec.min_updates - merged)
+    if sum(needs.values()) < state.spec.versions - state.version:
+        return groups
+    return [group for group in groups if needs[group]]
 
 
 def has_settled(state: RunState, away: Collection[str], now: float) -> bool:
@@ -87,14 +101,14 @@ def given_up_at(state: RunState, task: OpenTask) -> float:
 def _live_tasks(state: RunState) -> list[OpenTask]:
     """The training tasks of live clients. The pool has no claim, so it is live only while it works on something."""
     is_pool_working = any(task.site is None and task.started_at is not None for task in state.open.values())
-    tasks = (task for task in state.training_tasks() if not state.ledger.failing.issuperset(task.clients))
+    tasks = (task for task in state.training_tasks() if not all(map(state.ledger.is_failing, task.clients)))
     return [task for task in tasks if (task.site not in state.offline if task.site else is_pool_working)]
 
 
 def _live_clients(state: RunState, away: Collection[str]) -> set[str]:
     willing = (client for group in state.rounds for client in state.willing_clients(group))
     online = {client for client in willing if state.roster.sites[client] not in state.offline}
-    return online.difference(state.ledger.failing, away)
+    return {client for client in online if client not in away and not state.ledger.is_failing(client)}
 
 
 def _lacking(state: RunState, client: str) -> int:

@@ -41,6 +41,7 @@ class TaskState:
     updates are held meanwhile.
     excuses: why open tasks were postponed. refused: why sites do not take part. offline: see `site_monitor`.
     troubles: by site, what its last answer has shown that its owner must do. They are only displayed.
+    has_newcomers: a site has just joined, and is asked in the open round.
     cursor: the last entry of the stream that was taken in.
     """
 
@@ -58,8 +59,9 @@ class TaskState:
     pause: Pause | None = None
     excuses: dict[str, str] = field(default_factory=dict, compare=False)
     refused: dict[str, str] = field(default_factory=dict)
-    offline: frozenset[str] = frozenset()
     troubles: dict[str, Trouble] = field(default_factory=dict, compare=False)
+    offline: frozenset[str] = field(default=frozenset(), kw_only=True)
+    has_newcomers: bool = field(default=False, kw_only=True)
 
     def __post_init__(self) -> None:
         self.open, self.held = TimerQueue(self.expires_at), TimerQueue(self.admissible_at)
@@ -90,6 +92,14 @@ class TaskState:
         with_clients = set(self.roster.members or self.rounds)
         return sorted(with_clients & set(self.rounds), key=lambda g: (self.rounds[g].opened_at, self.rounds[g].base, g))
 
+    def groups_online(self) -> list[str]:
+        """The groups in turn, without those whose clients are all offline, unless no other is left."""
+        in_turn, roster = self.groups_in_turn(), self.roster
+        if not self.offline:
+            return in_turn
+        online = {roster.home[client] for client, site in roster.sites.items() if site not in self.offline}
+        return [group for group in in_turn if group in online] or in_turn
+
     def round_numbers(self, group: str = ALL) -> Rounds:
         """The group's share of the experiment's numbers of clients; all of them if it is the only group."""
         if len(self.rounds) == 1:
@@ -100,14 +110,19 @@ class TaskState:
     def budget(self, group: str = ALL) -> int:
         """How many clients of the group may be asked now."""
         current = self.rounds[group]
-        if self.spec.refill == "at_close" and current.batches > current.retries:
+        if self.spec.refill == "at_close" and current.batches > current.retries and not self.has_newcomers:
             return 0
-        own = len(self.training_clients(group))
+        own = self._taken_slots(group)
         return max(0, min(self.round_numbers(group).in_flight - own, self.free_slots()))
 
     def free_slots(self) -> int:
         """How many more clients may be in flight, over all groups."""
-        return self.spec.in_flight - len(self.training_clients())
+        return self.spec.in_flight - self._taken_slots()
+
+    def _taken_slots(self, group: str | None = None) -> int:
+        """With `min_updates`, offline sites take none, or a site with several clients could block all."""
+        exempt = self.offline if self.spec.min_updates else ()
+        return sum(len(t.clients) for t in self.training_tasks() if group in (None, t.group) and t.site not in exempt)
 
     def clients_in_flight(self, group: str = ALL) -> int:
         """Clients of the group whose answer would still be admitted."""

@@ -56,6 +56,9 @@ def fitting_rounds(experiment: Experiment, traits: Traits, aggregator: Aggregato
     rounds, changes = experiment.rounds, dict[str, Any]()
     if rounds.model_fields_set.isdisjoint(COUNTS):
         rounds = _with_fitting_counts(experiment, traits)
+    elif rounds.min_updates and rounds.model_fields_set.intersection(COUNTS) == {"floor"}:
+        fitted = _with_fitting_counts(experiment, traits)
+        changes = {key: max(getattr(fitted, key), rounds.floor) for key in ("quorum", "in_flight")}
     if traits.incremental and "max_staleness" not in rounds.model_fields_set:
         changes["max_staleness"] = INCREMENTAL_STALENESS
     if rounds.max_staleness and not (traits.discounted and aggregator.discounts) and not is_chosen("rounds.staleness"):
@@ -90,8 +93,8 @@ def _with_fitting_counts(experiment: Experiment, traits: Traits) -> Rounds:
     spares_one = bool(rounds.min_updates) and not experiment.privacy
     if traits.incremental or traits.clips or (sites and spares_one):
         return rounds.model_copy(update=_asking_all(experiment, spares_one=spares_one))
-    if 0 < sites <= rounds.floor and not experiment.is_protected:  # the round rule limits the quorum by itself
-        return with_default(rounds, "floor", max(1, sites - 1))
+    if 0 < sites < rounds.floor and not experiment.is_protected:  # the round rule limits the quorum by itself
+        return with_default(rounds, "floor", ceil(sites / 2))
     return rounds
 
 

@@ -31,6 +31,7 @@ class _Turnout:
         self.evaluations = evaluations
         self.closed, self.counted, self.missed = Counter[str](), Counter[str](), Counter[str]()
         self.groups, self.owing, self.refused = defaultdict[str, set[str]](set), dict[str, str](), set[str]()
+        self.joined: set[str] = set()
         self.takes_turns = evaluations.experiment.get("rounds", {}).get("refill") == "at_arrival"
 
     def add(self, event: Event) -> None:
@@ -50,6 +51,7 @@ class _Turnout:
                 self.missed.update(name for name, group in self.owing.items() if group == facts.group)
             case kinds.JoinedEvent():
                 self.missed.update(dict.fromkeys(facts.clients, self.closed.total()))
+                self.joined.update(facts.clients)
                 self.refused.discard(facts.site)
             case kinds.RefusedEvent():
                 self.refused.add(facts.site)
@@ -64,7 +66,8 @@ class _Turnout:
         is_silent = name not in known.clients and name not in known.held_out
         missed = min(self.missed[name], versions - times)
         has_gaps = missed > 0 and (not times or (site and missed / versions >= NOTABLE))
-        if not (is_silent or unscored or has_gaps):
+        came_too_late = name in self.joined and versions and not times
+        if not (is_silent or unscored or has_gaps or came_too_late):
             return None
         refused = site in self.refused
         return Absence(name=name, site=site, counted=times, versions=versions, unscored=unscored, refused=refused)

@@ -156,6 +156,15 @@ def test_a_submitted_run_is_cancelled_without_settings(spool):
     assert listed()["r"]["status"] == "cancelled" and command("watch", "r").exit_code == 1
 
 
+def test_only_a_run_with_a_model_can_be_finished(spool):
+    (job,) = submitted(spool, "r")
+    with pytest.raises(ConfigError, match="quorate cancel r"):
+        command("finish", "r")
+    assert not job.is_finishing()
+    job.set_progress(Progress(experiment=small(Path("images")), versions=5, version=2))
+    assert command("finish", "r").exit_code == 0 and job.is_finishing() and not job.is_cancelled()
+
+
 def test_a_run_without_a_loop_shows_its_accuracy_and_can_be_cancelled(spool):
     made = small(paint(Path("images").absolute(), per_class=5), evaluate={"every": 1})
     commits, _ = stopped(made, Path(".quorate").absolute(), 2)
@@ -209,5 +218,5 @@ def test_a_loop_is_restarted_ever_later_and_given_up_only_for_crashes(spool, cod
 
 @pytest.mark.slow
 def test_only_submit_and_the_loops_load_torch():
-    modules = ", ".join(f"quorate.orchestrator.cli.{name}" for name in ("service", "watch", "runs", "cancel"))
+    modules = ", ".join(f"quorate.orchestrator.cli.{name}" for name in ("service", "watch", "runs", "cancel", "finish"))
     subprocess.run([sys.executable, "-c", f"import sys, {modules}; assert 'torch' not in sys.modules"], check=True)

@@ -12,7 +12,7 @@ from quorate.orchestrator.experiment.plugin_list import FAMILIES
 from quorate.schemas.base import canonical
 from quorate.schemas.decisions import ON_REQUEST, SETTLED
 from quorate.schemas.errors import ConfigError
-from quorate.schemas.experiment import Experiment, Setting
+from quorate.schemas.experiment import START_S, Experiment, Setting
 from quorate.workers import plugins
 from quorate.workers.governance._run_files import has_seen_end
 from tests.support.embedded import Killed, run
@@ -116,9 +116,38 @@ def test_a_site_is_waited_for_while_it_encodes(images, tmp_path, kind):
 @pytest.mark.parametrize(
     ("kind", "failure"), [("describe", PENDING), ("train", PENDING), ("train", {"code": "client", "message": "no"})]
 )
-def test_a_site_that_fails_or_awaits_its_owner_is_not_waited_for(images, tmp_path, kind, failure):
+def test_a_site_that_keeps_failing_or_never_approves_does_not_hold_the_run(images, tmp_path, kind, failure):
     report = Federation(tmp_path, images, [Trouble("south", kind, 0, inf, failure)]).run(joint()).report
-    assert report.reason == SETTLED and report.virtual_seconds <= DEADLINE_S
+    assert report.reason == SETTLED and report.virtual_seconds <= DEADLINE_S + (START_S if kind == "describe" else 0)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("kind", "seconds", "failure"), [("describe", 300, PENDING), ("train", 41, {"code": "client", "message": "no"})]
+)
+def test_a_late_approval_or_one_failure_does_not_exclude_a_slow_site(images, tmp_path, kind, seconds, failure):
+    speeds = {"east": 8, "north": 8, "south": 20}
+    outcome = Federation(tmp_path, images, [Trouble("south", kind, 0, seconds, failure)], seconds=speeds).run(joint())
+    assert counted(outcome, "south") >= 3
+
+
+@pytest.mark.slow
+def test_a_site_that_joins_the_only_round_counts_in_it(images, tmp_path):
+    sites = Federation(tmp_path, images, [Trouble("south", "describe", 0, 45)], seconds={"south": 5})
+    assert counted(sites.run(joint(NEW | {"versions": 1}, method="ridge")), "south") == 1
+
+
+@pytest.mark.slow
+def test_other_variants_leave_a_slow_site_its_versions(images, tmp_path):
+    sites = Federation(tmp_path, images, seconds={"east": 1, "north": 1, "south": 25})
+    outcome = sites.run(joint(NEW | {"versions": 12}, method="user_centric"))
+    assert sum("south" in e.facts["weights"] for e in events(outcome.events, "closed")) >= 3
+
+
+@pytest.mark.slow
+def test_a_worker_that_takes_no_task_is_waited_for_only_once(images, tmp_path):
+    report = Federation(tmp_path, images, [Trouble("south", "train", 1, inf)], seconds={"south": 0}).run(joint()).report
+    assert report.reason == SETTLED and report.virtual_seconds <= joint().rounds.task_ttl_s + 2 * DEADLINE_S
 
 
 @pytest.mark.parametrize(("seconds", "counts"), [(590, True), (610, False)])
@@ -166,6 +195,14 @@ def test_it_does_with_every_method(images, tmp_path, name):
     outcome = Federation(tmp_path, images, [Trouble("south", "train", 1, inf)]).run(made)
     assert outcome.report.status == "finished" and scored(outcome) == {"east", "north"}
     assert outcome.report.virtual_seconds <= DEADLINE_S + 2
+
+
+@pytest.mark.slow
+def test_the_owners_of_a_dead_site_do_not_block_the_slots(images, tmp_path):
+    three_owners = {"name": "iid", "params": {"clients": 3}}
+    outcome = Federation(tmp_path, images, [Trouble("south", "train", 1, inf)], partition=three_owners).run(joint())
+    assert events(outcome.events, "offline") and len(scored(outcome)) == 6
+    assert outcome.report.virtual_seconds <= 2 * DEADLINE_S
 
 
 def test_a_site_that_returns_after_the_end_gets_the_settled_model(images, tmp_path):
@@ -247,10 +284,11 @@ def test_a_paused_run_takes_a_lower_floor_unless_its_masks_rest_on_it(images, tm
         (NEW, 3, {"secure_aggregation": True}, (3, 3, 3)),
         (NEW, 3, {"privacy": {"epsilon": 3, "unit": "image"}}, (3, 3, 2)),
         (NEW | {"in_flight": 3, "quorum": 2, "floor": 3}, 3, {}, (3, 3, 3)),
+        (NEW | {"floor": 1}, 3, {}, (3, 2, 1)),
         (OLD, 3, {}, (3, 3, 2)),
         (OLD, 3, {"method": "fedclip"}, (8, 6, 2)),
-        (OLD, 10, {"method": "fedclip"}, (8, 6, 4)),
-        (OLD, 4, {"method": "fedclip", "secure_aggregation": True}, (8, 6, 4)),
+        (OLD, 4, {"method": "fedclip"}, (8, 6, 4)),
+        (OLD, 3, {"method": "fedclip", "secure_aggregation": True}, (8, 6, 4)),
     ],
 )
 def test_the_counts_follow_the_sites(rounds, sites, changes, counts):

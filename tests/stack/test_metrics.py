@@ -189,6 +189,7 @@ def test_the_configuration_of_the_profile_is_understood() -> None:
 def test_each_kind_of_action_fires_its_alert(tmp_path: Path) -> None:
     program, rules = needed(shutil.which("promtool"), "Prometheus"), ROOT / "infra/deploy/alerts.yml"
     alerts = {
+        "absence": "QuorateSiteAwaited",
         "approval": "QuorateApprovalAwaited", "disk": "QuorateDiskFull", "refusal": "QuorateSiteRefused",
         "upgrade": "QuorateSiteOutdated",
     }  # fmt: skip

@@ -76,6 +76,7 @@ class Federation:
     done: list[tuple[str, Task]] = field(default_factory=list)
     seconds: dict[str, float] = field(default_factory=dict)
     busy_until: dict[str, float] = field(default_factory=dict)
+    partition: dict[str, Any] | None = None
 
     def run(
         self,
@@ -162,7 +163,8 @@ class Bus:
 
     def _worker(self, name: str) -> Worker:
         if name not in self.workers:
-            root, data = self.federation.root, Data(params={"root": str(self.federation.images / name)})
+            root = self.federation.root
+            data = Data(params={"root": str(self.federation.images / name)}, partition=self.federation.partition)
             site = Site(name, SiteData(data=data, private=root / name, plugins=(BACKBONE,)))
             self.workers[name] = Worker(
                 name=name, stream=self.stream, state=self.state, cache=root / "cache", site=site
