@@ -19,7 +19,6 @@ from quorate.infra import logs
 from quorate.orchestrator.discovery.new_experiment import MIN_UPDATES, TOLERANCE
 from quorate.schemas.report import Report
 
-ERROR_RATE = 0.1
 SLOW_S = 50.0
 """The simulated seconds that a slow owner needs for a task. The others need one."""
 
@@ -31,12 +30,20 @@ Figures = Iterator[tuple[str, float]]
 @click.command()
 @click.argument("sets", nargs=-1, required=True, type=click.Path(exists=True, resolve_path=True, path_type=Path))
 @click.option("--seeds", default=1, help="How many runs each figure is the mean of.")
+@click.option("--error-rate", "rate", type=float, help="Measure the promise of this error rate.")
 @click.option("--slow", is_flag=True, help="Make each owner slow in turn.")
 @click.option("--count", "counts", multiple=True, type=int, help="With --slow: also end after so many of its updates.")
 @click.option("--method", default="logistic")
-def main(sets: tuple[Path, ...], seeds: int, slow: bool, counts: tuple[int, ...], method: str) -> None:
+def main(
+    *, sets: tuple[Path, ...], seeds: int, rate: float | None, slow: bool, counts: tuple[int, ...], method: str
+) -> None:
     """Each of SETS is a folder that `quorate init` reads."""
     logs.set_up_library()
+    measure: Callable[[Run], Figures] = against_all_rounds
+    if slow:
+        measure = partial(with_slow_owners, counts=counts)
+    elif rate:
+        measure = partial(with_error_rate, rate=rate)
     rows = {}
     for images in sets:
         found = defaultdict[str, list[float]](list)
@@ -44,7 +51,7 @@ def main(sets: tuple[Path, ...], seeds: int, slow: bool, counts: tuple[int, ...]
             experiment = quorate.init(images, verbose=False) | {"evaluate": LAST_ONLY}
             for seed in range(seeds):
                 run = partial(_run, experiment, seed=seed, method=method)
-                for column, value in with_slow_owners(run, counts) if slow else against_all_rounds(run):
+                for column, value in measure(run):
                     found[column].append(value)
         rows[images.name] = {column: fmean(values) for column, values in found.items()}
         click.echo(f"{images.name}: {dict(found)}", err=True)
@@ -54,7 +61,7 @@ def main(sets: tuple[Path, ...], seeds: int, slow: bool, counts: tuple[int, ...]
 
 
 def against_all_rounds(run: Run) -> Figures:
-    """The settled model beside that of 20 rounds, and its answers with a promised error rate."""
+    """The settled model beside that of 20 rounds."""
     settled = run()
     yield "rounds", settled.version
     for arm, report in {"settled": settled, "20 rounds": run(rounds={"tolerance": 0})}.items():
@@ -62,11 +69,16 @@ def against_all_rounds(run: Run) -> Figures:
         assert doubt and doubt.confidence and doubt.accuracy and report.accuracy.mean
         yield f"accuracy: {arm}", 100 * report.accuracy.mean
         yield f"confidence minus accuracy: {arm}", 100 * (doubt.confidence - doubt.accuracy)
-    promised = run(evaluate={"error_rate": ERROR_RATE}).reliability
-    assert promised
-    answered = sum(owner.answered for owner in promised.answers.values())
-    yield "answered", 100 * answered / promised.images
-    yield "wrong answers", 100 * sum(owner.wrong for owner in promised.answers.values()) / max(1, answered)
+
+
+def with_error_rate(run: Run, rate: float) -> Figures:
+    """How many test images both models answer if they promise an error rate, and how many answers are wrong."""
+    for arm, tolerance in {"settled": TOLERANCE, "20 rounds": 0}.items():
+        doubt = run(rounds={"tolerance": tolerance}, evaluate={"error_rate": rate}).reliability
+        owners = doubt.answers.values() if doubt else ()
+        answered = sum(owner.answered for owner in owners)
+        yield f"answered: {arm}", 100 * answered / max(1, sum(owner.images for owner in owners))
+        yield f"wrong: {arm}", 100 * sum(owner.wrong for owner in owners) / max(1, answered)
 
 
 def with_slow_owners(run: Run, counts: tuple[int, ...]) -> Figures:
