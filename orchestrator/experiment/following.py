@@ -61,6 +61,8 @@ def fitting_rounds(experiment: Experiment, traits: Traits, aggregator: Aggregato
         changes = {key: max(getattr(fitted, key), rounds.floor) for key in ("quorum", "in_flight")}
     if traits.incremental and "max_staleness" not in rounds.model_fields_set:
         changes["max_staleness"] = INCREMENTAL_STALENESS
+    elif rounds.min_updates and rounds.refill == "at_close" and "max_staleness" not in rounds.model_fields_set:
+        changes["max_staleness"] = 0  # an average forgets an owner that it lacks, so each round waits for live ones
     if rounds.max_staleness and not (traits.discounted and aggregator.discounts) and not is_chosen("rounds.staleness"):
         changes["staleness"] = Constant(name="constant")
     too_low = [key for key in COUNTS if getattr(rounds, key) < aggregator.least]

@@ -99,7 +99,7 @@ def test_the_others_go_on_and_a_slow_site_still_counts_and_is_scored(images, tmp
 @pytest.mark.parametrize(("method", "versions"), [("logistic", 4), ("fedclip", 4), ("fedclip", 12)])
 def test_the_others_neither_use_up_the_versions_nor_make_a_slow_update_too_stale(images, tmp_path, method, versions):
     outcome = Federation(tmp_path, images, seconds={"south": 25}).run(
-        joint(NEW | {"versions": versions}, method=method)
+        joint(NEW | {"versions": versions, "max_staleness": 2}, method=method)
     )
     assert counted(outcome, "south") >= 3 and not events(outcome.events, "lost", "rejected")
 
@@ -132,6 +132,13 @@ def test_a_late_approval_or_one_failure_does_not_exclude_a_slow_site(images, tmp
 
 
 @pytest.mark.slow
+def test_a_method_that_averages_waits_for_a_slow_site_and_loses_nothing(images, tmp_path):
+    made = joint(NEW | {"versions": 5}, method="fedclip")
+    slow = Federation(tmp_path / "slow", images, seconds={"south": 90}).run(made).report
+    assert slow.adapter_sha256 == Federation(tmp_path / "healthy", images).run(made).report.adapter_sha256
+
+
+@pytest.mark.slow
 def test_a_site_that_joins_the_only_round_counts_in_it(images, tmp_path):
     sites = Federation(tmp_path, images, [Trouble("south", "describe", 0, 45)], seconds={"south": 5})
     assert counted(sites.run(joint(NEW | {"versions": 1}, method="ridge")), "south") == 1
@@ -140,7 +147,7 @@ def test_a_site_that_joins_the_only_round_counts_in_it(images, tmp_path):
 @pytest.mark.slow
 def test_other_variants_leave_a_slow_site_its_versions(images, tmp_path):
     sites = Federation(tmp_path, images, seconds={"east": 1, "north": 1, "south": 25})
-    outcome = sites.run(joint(NEW | {"versions": 12}, method="user_centric"))
+    outcome = sites.run(joint(NEW | {"versions": 12, "max_staleness": 2}, method="user_centric"))
     assert sum("south" in e.facts["weights"] for e in events(outcome.events, "closed")) >= 3
 
 
