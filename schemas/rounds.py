@@ -1,6 +1,7 @@
 """The section `rounds` of an experiment."""
 
 import operator
+from math import ceil
 from typing import Annotated, Any, Literal, Self
 
 from pydantic import Field, PositiveFloat, PositiveInt, model_validator
@@ -15,6 +16,17 @@ FLOOR = 4
 """The default of `floor`, unless there are too few sites for it."""
 SLOW_DEADLINES, LONGEST_TASK_S = 10, 21_000.0
 """With `min_updates`, a slow owner has so many deadlines for a task, but not longer than a broker waits."""
+
+
+def counts_for(clients: int, least: int = 1, *, spares_one: bool = True) -> dict[str, int]:
+    """The counts that ask all clients: a quorum of three quarters, and a floor of half of them, but at least `least`.
+
+    spares_one: two or three clients do not wait for their slowest either, unless the floor needs it.
+    """
+    floor, quorum = min(clients, max(least, ceil(clients / 2))), ceil(0.75 * clients)
+    if spares_one:
+        quorum = max(floor, min(quorum, clients - 1))
+    return {"in_flight": clients, "quorum": quorum, "floor": floor}
 
 
 class Rounds(Frozen):

@@ -62,7 +62,7 @@ def duration(trial: Trial) -> str:
 
 def _cells(case: Case, trial: Trial) -> list[str]:
     accuracy = named = "-"
-    run_s = f"{trial.report_seconds:.0f} s" if trial.has_result else "-"
+    run_s = f"{trial.report_seconds:.0f} s" if trial.has_result and trial.report_seconds else "-"
     if trial.has_result and trial.accuracy is not None:
         owners = sum(score is not None for score in trial.accuracies.values())
         accuracy = f"{100 * trial.accuracy:.1f} % of {owners} owners"

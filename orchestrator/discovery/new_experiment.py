@@ -27,10 +27,10 @@ from quorate.orchestrator.discovery.options import Option
 from quorate.orchestrator.discovery.reading import Choices
 from quorate.orchestrator.discovery.summary import MOST_NAMES, listed
 from quorate.orchestrator.discovery.trial import SIMULATED_OWNERS
-from quorate.orchestrator.experiment.following import counts_for
 from quorate.orchestrator.formatting import counted
 from quorate.schemas.base import Choice
 from quorate.schemas.experiment import Data, Model
+from quorate.schemas.rounds import counts_for
 from quorate.workers.class_names import PUBLISHED
 from quorate.workers.data._opened_once import remembering_files
 from quorate.workers.data.images import Images, without_garbage_collection

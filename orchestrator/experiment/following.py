@@ -14,6 +14,7 @@ from quorate.schemas.base import Choice
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment, Rounds, with_default
 from quorate.schemas.privacy import MAX_PARTICIPATIONS
+from quorate.schemas.rounds import counts_for
 from quorate.schemas.staleness import Constant
 from quorate.workers import plugins
 from quorate.workers.method import Traits
@@ -76,17 +77,6 @@ def fitting_rounds(experiment: Experiment, traits: Traits, aggregator: Aggregato
 def fitting_codec(experiment: Experiment, traits: Traits, is_chosen: IsChosen, *, lossless: bool) -> Choice:
     """The experiment's codec, or `raw` if it would change numbers that must arrive exactly."""
     return experiment.codec if traits.lossy or lossless or is_chosen("codec") else Choice(name="raw")
-
-
-def counts_for(clients: int, least: int = 1, *, spares_one: bool = True) -> dict[str, int]:
-    """The counts that ask all clients: a quorum of three quarters, and a floor of half of them, but at least `least`.
-
-    spares_one: two or three clients do not wait for their slowest either, unless the floor needs it.
-    """
-    floor, quorum = min(clients, max(least, ceil(clients / 2))), ceil(0.75 * clients)
-    if spares_one:
-        quorum = max(floor, min(quorum, clients - 1))
-    return {"in_flight": clients, "quorum": quorum, "floor": floor}
 
 
 def _with_fitting_counts(experiment: Experiment, traits: Traits) -> Rounds:

@@ -321,7 +321,7 @@ def own_folder(report: dict[str, Any]) -> dict[str, str]:
 
 def test_one_variable_trains_the_users_folder_as_init_would(own_folder: dict[str, str]) -> None:
     report, result = report_of("my-icons"), CLONE / "results/my-icons"
-    assert (report["status"], report["version"], len(report["ledger"])) == ("finished", 20, 2)
+    assert (report["status"], report["reason"], len(report["ledger"])) == ("finished", "the model has settled", 2)
     assert "name: logistic" in (result / "experiment.yaml").read_text() and list(result.glob("personal/*"))
     assert "my-icons" in (result / "report.html").read_text()
     assert "2 owners, 2 classes" in compose("logs", "--no-color", "init")

@@ -130,7 +130,7 @@ def test_the_fingerprint_stays_and_init_knows_the_size(siglip: OpenClip) -> None
 
 
 def test_what_init_writes_trains_and_predicts(result: quorate.Result) -> None:
-    assert (result.details.version, result.details.encodes) == (20, 20)
+    assert (result.details.reason, result.details.encodes) == ("the model has settled", 20)
     assert result.predict(NEW) == list(CLASSES)
 
 

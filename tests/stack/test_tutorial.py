@@ -41,6 +41,8 @@ READY = {"quorate up": "Ctrl-C stops all", "quorate join keys": "is connected", 
 FORKED = re.compile(r"quorate (?!up|delete|join east|join keys)")
 """These lines start as forks, which need not load torch. The others start in a shell."""
 DEADLINE_S = 12
+ALL_VERSIONS = " --set rounds.tolerance=0"
+"""The first run must last long enough to be disturbed in its rounds."""
 WITHIN_S = 400
 
 
@@ -147,8 +149,9 @@ def follow(line: str, machine: Machine, machines: dict[str, Machine]) -> None:
             for each in machines.values():
                 each.wait()
         case ["quorate", "submit", "joint.yaml"]:  # for comparison; the sites also load their libraries, which is slow
-            coordinator.type("quorate submit joint.yaml --name calm")
+            coordinator.type("quorate submit joint.yaml --name calm" + ALL_VERSIONS)
             coordinator.type("quorate watch calm")
+            line += ALL_VERSIONS
         case ["quorate", "watch", "joint"]:
             disturb(coordinator, machines["south"])
         case ["quorate", "site", "remove", "east"]:

@@ -48,7 +48,7 @@ def test_the_sites_get_the_model_and_the_evaluation_of_a_folder_of_photographs(k
     assert (joint.model, joint.method, joint.evaluate) == (folder.model, folder.method, folder.evaluate)
     assert joint.evaluate.personal and joint.model.inner_blocks and "@" in joint.model.backbone.params["repo"]
     assert joint.model.backbone.params["reduced_decoding"]
-    assert (joint.rounds.in_flight, joint.rounds.quorum, joint.rounds.floor) == (2, 2, 1)
+    assert (joint.rounds.in_flight, joint.rounds.quorum, joint.rounds.floor) == (2, 1, 1)
 
 
 @pytest.mark.parametrize(("classes", "uses_all"), [(20, True), (21, False)])
@@ -57,7 +57,7 @@ def test_all_labels_are_used_unless_the_sites_have_many_classes(keys, monkeypatc
     monkeypatch.setattr(_init_for_sites, "announced", lambda *_: {"north": names[:15], "south": names[5:]})
     join(keys, "south", "north")
     joint, _ = written()
-    assert (joint.use_all_labels, joint.rounds.versions) == (uses_all, 12 if uses_all else 20)
+    assert (joint.use_all_labels, joint.rounds.versions, joint.rounds.tolerance) == (uses_all, 20, 0.05)
 
 
 def test_masks_need_three_sites_and_a_key_holder_that_has_joined(keys):

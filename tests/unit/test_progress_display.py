@@ -239,6 +239,7 @@ def test_what_happens_to_sites_is_told_without_verbose() -> None:
     )[1:] == [
         "version 1: south is not ready: not approved",
         "version 2: paused: waiting for south (not approved)",
+        "`quorate finish demo` ends the run with version 1 and its scores",
         "version 1: going on after a pause of 8 h",
         "version 2: east does not take part: its policy forbids it",
         "version 2: asking west to join",
