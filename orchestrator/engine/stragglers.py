@@ -30,7 +30,8 @@ def awaited_tasks(state: RunState, group: str, now: float) -> list[OpenTask]:
     versions_left = state.spec.versions - state.version
     nearly_stale = [task for task in live if state.lag(task) >= state.spec.max_staleness]
     last_chance = [task for task in live if max(_lacking(state, client) for client in task.clients) >= versions_left]
-    return nearly_stale + last_chance + (joining if state.spec.min_updates + 1 >= versions_left else [])
+    may_join_later = state.spec.max_staleness and state.spec.min_updates + 1 < versions_left
+    return nearly_stale + last_chance + ([] if may_join_later else joining)
 
 
 def awaited_until(state: RunState, group: str, now: float) -> float | None:
