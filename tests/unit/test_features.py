@@ -436,7 +436,7 @@ SOON = ENCODE.replace(
 
 
 def _told(process: subprocess.Popen[str]) -> tuple[int, float]:
-    encodes, total = process.communicate()[0].split()
+    encodes, total = process.communicate()[0].splitlines()[-1].split()  # a slow process logs its progress first
     return int(encodes), float(total)
 
 
