@@ -29,7 +29,7 @@ MANY_CLASSES = 100
 @click.argument("images", type=click.Path(exists=True, file_okay=False, resolve_path=True, path_type=Path))
 @click.option("--all-labels/--no-all-labels", default=True, help="The value of use_all_labels.")
 def main(images: Path, all_labels: bool) -> None:
-    """Each folder in IMAGES is a site. The experiment is the one that a coordinator's `quorate init` writes."""
+    """Each folder in IMAGES is a site. The experiment is that of `quorate init`, with a fixed number of rounds."""
     signal.signal(signal.SIGTERM, signal.default_int_handler)  # so that the servers and namespaces are removed
     sites = sorted(path.name for path in images.iterdir() if path.is_dir())
     with ExitStack() as stack:
@@ -47,7 +47,8 @@ def main(images: Path, all_labels: bool) -> None:
             _keep_running(stack, host, root / name, ["join", str(invitation), *data], ready)
         text, _ = joint_experiment("joint", sites, None, masks=True, classes=0 if all_labels else MANY_CLASSES)
         (root / "joint.yaml").write_text(text, encoding="utf-8")
-        for words in (("submit", "joint.yaml"), ("watch", "joint")):
+        rounds = (f"--set=rounds.versions={12 if all_labels else 20}", "--set=rounds.tolerance=0")
+        for words in (("submit", "joint.yaml", *rounds), ("watch", "joint")):
             subprocess.run(hub.command(*QUORATE, *words), cwd=root, check=True)
         report = json.loads((root / "runs/joint/report.json").read_text(encoding="utf-8"))
     click.echo({key: report[key] for key in ("status", "version", "seconds", "bytes_up", "bytes_down", "wasted_share")})

@@ -215,7 +215,8 @@ class Admission:
         blob, is_asked = result.update, result.client in task.clients
         if blob is None or not is_asked or not keys.is_upload(blob, self.commits.run, "updates", task, result.client):
             return 0
-        return min(blob.size // len(task.clients) if task.stacked else blob.size, largest(form))
+        limit = largest(self.protected.widened(form) if self.protected else form)
+        return min(blob.size // len(task.clients) if task.stacked else blob.size, limit)
 
     def _record_loss(self, task: OpenTask, client: str, at: float, reason: str) -> None:
         if task.kind == "train":

@@ -62,14 +62,14 @@ class ProtectedRounds:
             return Rejected(reason="counted", detail=f"{client} has an update in this version")
         if result.weight != 1:
             return Rejected(reason="weight", detail=f"{result.weight}, but all protected updates weigh 1")
-        form = self.mechanism.sent_form(self._widened(form))
+        form = self.mechanism.sent_form(self.widened(form))
         sent = admit(result, task, self.lease.run, form=form, blobs=self.blobs, codec=self.codec, dtype=self.dtype)
         return sent if isinstance(sent, Rejected) else self.mechanism.rejection(client, task.task_id, sent) or sent
 
     def merge(self, counted: list[Accepted], read: Callable[[Accepted], Tensors]) -> State:
         """The next model; the same one, with a warning, if the masks cannot be removed. Raises StoreError."""
         state, before, group = self.state, self.state.model, counted[0].group
-        form = self._widened(update_form(self.plan.method, before.tensors[group], is_first=not state.version))
+        form = self.widened(update_form(self.plan.method, before.tensors[group], is_first=not state.version))
         updates = ((a.client, a.task_id, read(a)) for a in counted)
         try:
             if self.mechanism.client_noise and self.mechanism.key_holder:
@@ -83,7 +83,7 @@ class ProtectedRounds:
         merged = self.plan.method.merge(before, {group: self._step(mean, counted)}, state.spec.server_lr)
         return replace(merged, server=merged.server | changed)
 
-    def _widened(self, form: Tensors) -> Tensors:
+    def widened(self, form: Tensors) -> Tensors:
         """The form under the masks, where each number of an incremental update has several digits."""
         if not self.plan.method.traits.incremental:
             return form
