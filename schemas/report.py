@@ -82,7 +82,7 @@ class Absence(Frozen):
     name: Name = Field(description="of the owner, or of a site that never said which owners it has")
     site: str = Field(description="empty for a simulated owner")
     counted: NonNegativeInt = Field(description="number of versions in which an update of it counted")
-    versions: NonNegativeInt = Field(description="number of versions of its variant; 0 if it does not train")
+    versions: NonNegativeInt = Field(description="versions of its variant, or else of the run; 0 if it does not train")
     unscored: bool = Field(description="its scores of the last version were due, and did not arrive")
     refused: bool = Field(description="its site has refused, or was refused; `warnings` has the reason")
 

@@ -9,6 +9,8 @@ _EMPTY = LedgerEntry()
 
 MAX_FAILURES = 2
 """After so many tasks in a row without an update that counts, a client is failing."""
+TIMED_OUT = MAX_FAILURES + 1
+"""What stands in place of its failures if a client has used up the time of a task."""
 
 
 @dataclass
@@ -27,15 +29,20 @@ class Ledger:
             entry = self.entries.get(client, _EMPTY)
             new = {name: getattr(entry, name) + change for name, change in changes.items()}
             self.entries[client] = entry.model_copy(update=new)
-            if failed := int(changes.get("lost", 0) + changes.get("rejected", 0)):  # -1 if a lost update arrives
-                self.failures[client] = max(0, self.failures.get(client, 0) + failed)
+            failed = int(changes.get("lost", 0) + changes.get("rejected", 0))  # -1 if a lost update arrives
+            if failed and not self.has_timed_out(client):
+                self.failures[client] = min(max(0, self.failures.get(client, 0) + failed), MAX_FAILURES)
 
     def give_up(self, clients: Iterable[str]) -> None:
         """Treat these clients as failing at once, because they have used up the time of a task."""
-        self.failures |= dict.fromkeys(clients, MAX_FAILURES)
+        self.failures |= dict.fromkeys(clients, TIMED_OUT)
+
+    def has_timed_out(self, client: str) -> bool:
+        """Whether a client has used up the time of a task since its last accepted update."""
+        return self.failures.get(client) == TIMED_OUT
 
     def is_failing(self, client: str) -> bool:
-        """Whether the run no longer waits for a client. That ends with its next accepted update."""
+        """Whether the run may end without a client. That ends with its next accepted update."""
         return self.failures.get(client, 0) >= MAX_FAILURES
 
     def add_weights(self, weights: Mapping[str, float], lags: Mapping[int, int]) -> None:

@@ -102,7 +102,9 @@ def given_up_at(state: RunState, task: OpenTask) -> float:
 def _live_tasks(state: RunState) -> list[OpenTask]:
     """The training tasks of live clients. The pool has no claim, so it is live only while it works on something."""
     is_pool_working = any(task.site is None and task.started_at is not None for task in state.open.values())
-    tasks = (task for task in state.training_tasks() if not all(map(state.ledger.is_failing, task.clients)))
+    # If no late update counts, a failing client can only recover in a round that waits for it.
+    is_left_behind = state.ledger.is_failing if state.spec.max_staleness else state.ledger.has_timed_out
+    tasks = (task for task in state.training_tasks() if not all(map(is_left_behind, task.clients)))
     return [task for task in tasks if (task.site not in state.offline if task.site else is_pool_working)]
 
 

@@ -14,7 +14,7 @@ from quorate.schemas.base import Choice
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment, Rounds, with_default
 from quorate.schemas.privacy import MAX_PARTICIPATIONS
-from quorate.schemas.rounds import counts_for
+from quorate.schemas.rounds import FLOOR, counts_for
 from quorate.schemas.staleness import Constant
 from quorate.workers import plugins
 from quorate.workers.method import Traits
@@ -74,6 +74,20 @@ def fitting_rounds(experiment: Experiment, traits: Traits, aggregator: Aggregato
     return rounds.model_copy(update=changes)
 
 
+def with_protected_quorum(experiment: Experiment) -> Experiment:
+    """With masks or privacy, undo the lower quorum that `init` writes for two or three simulated owners.
+
+    Privacy divides each sum by the quorum, so a lower one would enlarge the steps and the noise.
+    """
+    rounds = experiment.rounds
+    written = rounds.model_dump(include=set(COUNTS), exclude_unset=True)
+    is_from_init = rounds.min_updates and written == counts_for(rounds.in_flight)
+    if not (is_from_init and experiment.data and experiment.is_protected):
+        return experiment
+    rounds = rounds.model_copy(update=counts_for(rounds.in_flight, spares_one=False))
+    return experiment.model_copy(update={"rounds": rounds})
+
+
 def fitting_codec(experiment: Experiment, traits: Traits, is_chosen: IsChosen, *, lossless: bool) -> Choice:
     """The experiment's codec, or `raw` if it would change numbers that must arrive exactly."""
     return experiment.codec if traits.lossy or lossless or is_chosen("codec") else Choice(name="raw")
@@ -84,18 +98,22 @@ def _with_fitting_counts(experiment: Experiment, traits: Traits) -> Rounds:
     rounds, sites = experiment.rounds, len(experiment.sites or ())
     spares_one = bool(rounds.min_updates) and not experiment.privacy
     if traits.incremental or traits.clips or (sites and spares_one):
-        return rounds.model_copy(update=_asking_all(experiment, spares_one=spares_one))
+        return rounds.model_copy(update=_asking_all(experiment, traits, spares_one=spares_one))
     if 0 < sites < rounds.floor and not experiment.is_protected:  # the round rule limits the quorum by itself
         return with_default(rounds, "floor", ceil(sites / 2))
     return rounds
 
 
-def _asking_all(experiment: Experiment, *, spares_one: bool) -> dict[str, int]:
+def _asking_all(experiment: Experiment, traits: Traits, *, spares_one: bool) -> dict[str, int]:
     """The counts that ask all clients. If only the data tell their number, a round waits for all until its deadline."""
     least, clients = 3 if experiment.secure_aggregation else 1, _number_of_clients(experiment)
     if not clients:
         return {"in_flight": MAX_IN_FLIGHT, "quorum": MAX_IN_FLIGHT, "floor": least}
-    return counts_for(clients, least, spares_one=spares_one)
+    counts = counts_for(clients, least, spares_one=spares_one)
+    if experiment.secure_aggregation and not (traits.incremental or traits.clips):  # such a run may get more sites
+        floor = min(clients, FLOOR)
+        counts |= {"floor": floor, "quorum": max(floor, counts["quorum"])}
+    return counts
 
 
 def _number_of_clients(experiment: Experiment) -> int | None:

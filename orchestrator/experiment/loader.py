@@ -8,7 +8,13 @@ from typing import Any
 from quorate.infra.formats.yaml_files import DEEPEST, Document
 from quorate.orchestrator.experiment import starting_model
 from quorate.orchestrator.experiment.compatibility import incompatibility
-from quorate.orchestrator.experiment.following import can_use_all_labels, fitting_codec, fitting_rounds, following_unit
+from quorate.orchestrator.experiment.following import (
+    can_use_all_labels,
+    fitting_codec,
+    fitting_rounds,
+    following_unit,
+    with_protected_quorum,
+)
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.experiment.plugin_list import FAMILIES
 from quorate.orchestrator.experiment.privacy_rules import privacy_conflicts
@@ -143,6 +149,8 @@ def _following_plugins(experiment: Experiment, changed: list[str]) -> Experiment
     aggregator = _loaded("aggregator", experiment.aggregator, Aggregator)
     lossless = plugins.load(FAMILIES["codec"], experiment.codec).lossless
     is_chosen = partial(_is_chosen, experiment, changed)
+    if not _is_within("rounds.quorum", changed):
+        experiment = with_protected_quorum(experiment)
     rounds = fitting_rounds(experiment, traits, aggregator, is_chosen)
     codec = fitting_codec(experiment, traits, is_chosen, lossless=lossless)
     if experiment.use_all_labels and not can_use_all_labels(experiment, traits):

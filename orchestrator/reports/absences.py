@@ -60,7 +60,7 @@ class _Turnout:
 
     def absence(self, name: str, *, unscored: bool) -> Absence | None:
         known, site, times = self.evaluations, self.evaluations.site_of(name), self.counted[name]
-        versions = sum(self.closed[group] for group in self.groups[name] or self.closed)
+        versions = sum(self.closed[group] for group in self.groups[name]) or self.closed.total()
         if name in known.held_out or known.clients.get(name, {}).get("train") == 0:
             versions = 0
         is_silent = name not in known.clients and name not in known.held_out

@@ -116,9 +116,20 @@ def test_a_site_is_waited_for_while_it_encodes(images, tmp_path, kind):
 @pytest.mark.parametrize(
     ("kind", "failure"), [("describe", PENDING), ("train", PENDING), ("train", {"code": "client", "message": "no"})]
 )
-def test_a_site_that_keeps_failing_or_never_approves_does_not_hold_the_run(images, tmp_path, kind, failure):
-    report = Federation(tmp_path, images, [Trouble("south", kind, 0, inf, failure)]).run(joint()).report
-    assert report.reason == SETTLED and report.virtual_seconds <= DEADLINE_S + (START_S if kind == "describe" else 0)
+@pytest.mark.parametrize(("method", "reason"), [("logistic", SETTLED), ("fedclip", "")])
+def test_a_site_that_keeps_failing_or_never_approves_does_not_hold_the_run(
+    images, tmp_path, *, kind, failure, method, reason
+):
+    report = Federation(tmp_path, images, [Trouble("south", kind, 0, inf, failure)]).run(joint(method=method)).report
+    assert report.reason == reason and report.virtual_seconds <= DEADLINE_S + (START_S if kind == "describe" else 0)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("failure", [{"code": "client", "message": "no"}, PENDING])
+def test_a_slower_site_counts_again_after_several_failures(images, tmp_path, failure):
+    speeds = {"east": 8, "north": 8, "south": 12}
+    sites = Federation(tmp_path, images, [Trouble("south", "train", 1, 25, failure)], seconds=speeds)
+    assert counted(sites.run(joint(NEW | {"versions": 8}, method="fedclip")), "south") == 6
 
 
 @pytest.mark.slow
@@ -292,6 +303,8 @@ def test_a_paused_run_takes_a_lower_floor_unless_its_masks_rest_on_it(images, tm
         (NEW, 3, {"privacy": {"epsilon": 3, "unit": "image"}}, (3, 3, 2)),
         (NEW | {"in_flight": 3, "quorum": 2, "floor": 3}, 3, {}, (3, 3, 3)),
         (NEW | {"floor": 1}, 3, {}, (3, 2, 1)),
+        (NEW, 5, {"method": "fedclip", "secure_aggregation": True}, (5, 4, 4)),
+        (NEW, 10, {"method": "fedclip", "secure_aggregation": True}, (10, 8, 4)),
         (OLD, 3, {}, (3, 3, 2)),
         (OLD, 3, {"method": "fedclip"}, (8, 6, 2)),
         (OLD, 4, {"method": "fedclip"}, (8, 6, 4)),
@@ -301,6 +314,14 @@ def test_a_paused_run_takes_a_lower_floor_unless_its_masks_rest_on_it(images, tm
 def test_the_counts_follow_the_sites(rounds, sites, changes, counts):
     found = plan(joint(rounds, sites=[f"s{n}" for n in range(sites)], **changes)).experiment.rounds
     assert (found.in_flight, found.quorum, found.floor) == counts
+
+
+@pytest.mark.parametrize(
+    ("changes", "quorum"), [({}, 2), ({"privacy": {"epsilon": 3}}, 3), ({"secure_aggregation": True}, 3)]
+)
+def test_a_protected_simulation_keeps_the_quorum_of_all_three_owners(changes, quorum):
+    rounds = NEW | {"in_flight": 3, "quorum": 2, "floor": 2}
+    assert joint(rounds, sites=None, data="shapes", method="fedclip", **changes).rounds.quorum == quorum
 
 
 def test_a_stored_run_keeps_the_floor_that_it_began_with():

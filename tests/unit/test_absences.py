@@ -67,6 +67,12 @@ def test_a_slow_site_is_named_and_only_the_means_without_it_are_marked() -> None
     assert list(sentences(earlier.missing)) == ["c counted in 0 of 1 version, and was not scored"]
 
 
+def test_a_site_whose_variant_was_never_trained_has_never_counted() -> None:
+    events = [*begun(), event("asked", "c", group="y"), *version(1, "ab", "ab", "x"), *scored(1, "ab")]
+    events.append(event("unevaluated", "c", 1, base=1))
+    assert [(absence.name, absence.never_counted) for absence in report(events).missing] == [("c", True)]
+
+
 def test_a_late_site_without_a_zero_shot_score_is_in_neither_figure_of_the_headline() -> None:
     joined = event("joined", None, 1, site="c", clients={"c": SPLIT}, held_out=[])
     events = [*begun("ab"), *version(1, "ab", "ab"), joined, *version(2, "abc", "abc"), *scored(2, "ab")]
