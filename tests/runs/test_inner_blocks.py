@@ -165,7 +165,6 @@ def test_whatever_needs_only_the_embedding_finds_it_in_the_cache_with_the_same_b
 
 def test_masks_give_the_same_model(wide):
     masked = run(secure_aggregation=True)
-    assert masked.details.bytes_up == pytest.approx(3 * wide.details.bytes_up, rel=0.1)
     np.testing.assert_allclose(masked.predict_proba(files("flat")), wide.predict_proba(files("flat")), atol=1e-3)
 
 

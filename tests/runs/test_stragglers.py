@@ -76,6 +76,17 @@ def test_older_sites_get_no_key_that_they_do_not_know():
     assert canonical(Setting(experiment=joint())) == canonical(Setting(experiment=joint(same_counts)))
 
 
+@pytest.mark.slow
+def test_the_report_counts_all_bytes_of_large_masked_sums(images, tmp_path):
+    params = dict.fromkeys(("penalties", "whitened_penalties", "priors"), tuple(n / 10 for n in range(1, 9)))
+    large = {"method": {"name": "logistic", "params": params}, "use_all_labels": True}
+    plain, masked = (
+        Federation(tmp_path / str(masks), images).run(joint({"versions": 1}, secure_aggregation=masks, **large)).report
+        for masks in (False, True)
+    )
+    assert masked.bytes_up == pytest.approx(3 * plain.bytes_up, rel=0.02)
+
+
 # --- slow sites
 
 
