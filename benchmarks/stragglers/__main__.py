@@ -44,7 +44,9 @@ def main(
     for number in (signal.SIGTERM, signal.SIGHUP):
         if signal.getsignal(number) != signal.SIG_IGN:
             signal.signal(number, signal.default_int_handler)  # so that the servers and sites are stopped
-    setting = Measured(where=here(), images=images.name, overrides=overrides, troubled=sites[-1], releases=[])
+    where = here()
+    where.versions.pop("minio server", None)  # `quorate up` prefers SeaweedFS
+    setting = Measured(where=where, images=images.name, overrides=overrides, troubled=sites[-1], releases=[])
     checkouts = {"this": ROOT.resolve()} | ({"beside": beside} if beside else {})
     with ExitStack() as cleanup:
         root = keep or Path(cleanup.enter_context(tempfile.TemporaryDirectory(prefix="quorate-bench-")))
