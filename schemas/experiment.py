@@ -311,6 +311,8 @@ class Setting(Frozen):
     def _omit_implied_defaults(self, experiment: Experiment, serialise: SerializerFunctionWrapHandler) -> object:
         """Workers of release 0.3 do not know `defaults`. No worker needs to know when the run pauses or ends."""
         rounds = experiment.rounds.model_copy(update={"tolerance": None, "min_updates": 0})
+        if experiment.method.name == "logistic":  # releases before 0.16 refuse any other value with it
+            rounds = rounds.model_copy(update={"server_lr": 1.0})
         values = serialise(experiment.model_copy(update={"rounds": rounds})).items()
         return {key: value for key, value in values if (key, value) != ("defaults", "0.3") and key != "pause_s"}
 

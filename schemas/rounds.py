@@ -39,7 +39,8 @@ class Rounds(Frozen):
     max_staleness: the largest staleness with which an update still counts. staleness: how late updates are discounted;
     unset, it is `constant` for a method or aggregator that allows no discount.
     apply: `delta` adds updates to the current model, `mix` (FedAsync) moves it towards base + delta.
-    server_lr: how far the model moves towards the mean of the updates; 1 takes it whole.
+    server_lr: how far the model moves towards the mean of the updates; 1 takes it whole. For `logistic` it scales the
+    steps of the solver, and its default is 3 with `tolerance` and `model.inner_blocks`.
     retries: how often more owners are asked if too few updates arrive.
     max_norm: the largest L2 norm of an update as it arrives; null allows any. A lossy codec adds rounding errors and
     the residual of earlier updates to the norm.

@@ -22,6 +22,9 @@ from quorate.schemas.report import Report
 SLOW_S = 50.0
 """The simulated seconds that a slow owner needs for a task. The others need one."""
 
+ALL_ROUNDS: Changes = {"tolerance": 0, "server_lr": 1}
+"""The 20 rounds of an experiment without a tolerance."""
+
 Run = Callable[..., Report]
 Figures = Iterator[tuple[str, float]]
 """Numbers by the name of their column."""
@@ -64,7 +67,7 @@ def against_all_rounds(run: Run) -> Figures:
     """The settled model beside that of 20 rounds."""
     settled = run()
     yield "rounds", settled.version
-    for arm, report in {"settled": settled, "20 rounds": run(rounds={"tolerance": 0})}.items():
+    for arm, report in {"settled": settled, "20 rounds": run(rounds=ALL_ROUNDS)}.items():
         doubt = report.reliability
         assert doubt and doubt.confidence and doubt.accuracy and report.accuracy.mean
         yield f"accuracy: {arm}", 100 * report.accuracy.mean
@@ -73,8 +76,8 @@ def against_all_rounds(run: Run) -> Figures:
 
 def with_error_rate(run: Run, rate: float) -> Figures:
     """How many test images both models answer if they promise an error rate, and how many answers are wrong."""
-    for arm, tolerance in {"settled": TOLERANCE, "20 rounds": 0}.items():
-        doubt = run(rounds={"tolerance": tolerance}, evaluate={"error_rate": rate}).reliability
+    for arm, rounds in {"settled": {"tolerance": TOLERANCE}, "20 rounds": ALL_ROUNDS}.items():
+        doubt = run(rounds=rounds, evaluate={"error_rate": rate}).reliability
         owners = doubt.answers.values() if doubt else ()
         answered = sum(owner.answered for owner in owners)
         yield f"answered: {arm}", 100 * answered / max(1, sum(owner.images for owner in owners))
@@ -85,7 +88,7 @@ def with_slow_owners(run: Run, counts: tuple[int, ...]) -> Figures:
     """Each owner's own accuracy after 20 rounds without a straggler, and in the runs in which it is the slow one."""
     arms: dict[str, Changes] = {f"{n} updates": {"tolerance": 1, "min_updates": n} for n in counts}
     arms["as written"] = {"tolerance": TOLERANCE, "min_updates": MIN_UPDATES}
-    for owner, accuracy in run(rounds={"tolerance": 0}).accuracy.final.items():
+    for owner, accuracy in run(rounds=ALL_ROUNDS).accuracy.final.items():
         yield "nobody is slow", 100 * (accuracy or 0.0)
         Path("trace.json").write_text(json.dumps({owner: SLOW_S}), encoding="utf-8")
         for arm, rounds in arms.items():

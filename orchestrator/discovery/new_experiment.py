@@ -64,7 +64,7 @@ rounds:
   quorum: {quorum}  # how many updates make a new version
   floor: {floor}  # with how many a round may close at its deadline
 {evaluate}"""
-TOLERANCE, MIN_UPDATES = 0.04, 3
+TOLERANCE, MIN_UPDATES = 0.05, 3
 """docs/measured-rounds.md shows what they cost in accuracy."""
 UNTIL_SETTLED = f"""\
   versions: 20  # at most

@@ -72,7 +72,8 @@ def _updates(plan: Plan) -> Iterator[str]:
             f"updates of method {name} must not be discounted, but rounds.staleness is {e.rounds.staleness.name}; "
             "use rounds.staleness: constant or rounds.max_staleness: 0"
         )
-    if not traits.aggregates and (e.aggregator.name, e.rounds.apply, e.rounds.server_lr) != ("mean", "delta", 1):
+    ignores_lr = e.rounds.server_lr != 1 and not traits.fast_server_lr
+    if not traits.aggregates and (ignores_lr or (e.aggregator.name, e.rounds.apply) != ("mean", "delta")):
         yield f"method {name} combines updates itself; leave out aggregator, rounds.apply and rounds.server_lr"
 
 

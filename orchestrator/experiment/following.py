@@ -60,6 +60,8 @@ def fitting_rounds(experiment: Experiment, traits: Traits, aggregator: Aggregato
     elif rounds.min_updates and rounds.model_fields_set.intersection(COUNTS) == {"floor"}:
         fitted = _with_fitting_counts(experiment, traits)
         changes = {key: max(getattr(fitted, key), rounds.floor) for key in ("quorum", "in_flight")}
+    if traits.fast_server_lr and rounds.tolerance is not None and experiment.model.inner_blocks:
+        rounds = with_default(rounds, "server_lr", traits.fast_server_lr)
     if traits.incremental and "max_staleness" not in rounds.model_fields_set:
         changes["max_staleness"] = INCREMENTAL_STALENESS
     elif rounds.min_updates and rounds.refill == "at_close" and "max_staleness" not in rounds.model_fields_set:

@@ -57,7 +57,7 @@ def test_all_labels_are_used_unless_the_sites_have_many_classes(keys, monkeypatc
     monkeypatch.setattr(_init_for_sites, "announced", lambda *_: {"north": names[:15], "south": names[5:]})
     join(keys, "south", "north")
     joint, _ = written()
-    assert (joint.use_all_labels, joint.rounds.versions, joint.rounds.tolerance) == (uses_all, 20, 0.04)
+    assert (joint.use_all_labels, joint.rounds.versions, joint.rounds.tolerance) == (uses_all, 20, 0.05)
 
 
 def test_masks_need_three_sites_and_a_key_holder_that_has_joined(keys):

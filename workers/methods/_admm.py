@@ -83,18 +83,19 @@ class Regression:
     """Fits one part's head to any targets: the W with the least rho |Z W - T|^2 + penalty(W - prior W0).
 
     It keeps a factored matrix for each penalty. gram: Z^T Z. start: W0, (K, D + 1). With several models, K is the
-    number of classes times that of models.
+    number of classes times that of models. step: divides rho; the clients must multiply their loss by it.
     """
 
     def __init__(
-        self, gram: torch.Tensor, start: torch.Tensor, penalties: Sequence[Penalty], *, standardised: bool
-    ) -> None:
-        self.gram, self.start, self._systems = gram, start, []
+        self, gram: torch.Tensor, start: torch.Tensor, penalties: Sequence[Penalty],
+        *, standardised: bool, step: float = 1.0,
+    ) -> None:  # fmt: skip
+        self.gram, self.start, self.step, self._systems = gram, start, step, []
         mean = gram[-1] / gram[-1, -1]
         for penalty in penalties:
-            pull = penalty.matrix(gram, standardised=standardised)
-            matrix = penalty.rho * gram + pull + BIAS_PENALTY * torch.outer(mean, mean)
-            self._systems.append((penalty.rho, start @ pull, torch.linalg.lu_factor_ex(matrix)))
+            rho, pull = penalty.rho / step, penalty.matrix(gram, standardised=standardised)
+            matrix = rho * gram + pull + BIAS_PENALTY * torch.outer(mean, mean)
+            self._systems.append((rho, start @ pull, torch.linalg.lu_factor_ex(matrix)))
 
     def heads(self, products: torch.Tensor, priors: Sequence[float]) -> torch.Tensor:
         """The W of each pair of a penalty and a prior, from its Z^T T. Both are (K, C, D + 1)."""
@@ -185,13 +186,13 @@ class Solver:
             errors = (votes(folds) @ errors.view(len(folds), self.models, len(self.grid))).flatten(1)
         return weights[examples.y] @ errors
 
-    def fit(self, grams: Parts, sums: Tensors, start: Parts) -> Parts:
+    def fit(self, grams: Parts, sums: Tensors, start: Parts, step: float = 1.0) -> Parts:
         """The candidates that fit the targets best. grams: Z^T Z of each part. start: as for `first_heads`."""
         heads = []
         for part, name in enumerate(self.names(PRODUCTS)):
             known = self.regressions.get(name)
-            if not (known and torch.equal(known.gram, grams[part]) and torch.equal(known.start, start[part])):
-                known = Regression(grams[part], start[part], self.penalties, standardised=part > 0)
+            if not (known and known.step == step and known.gram.equal(grams[part]) and known.start.equal(start[part])):
+                known = Regression(grams[part], start[part], self.penalties, standardised=part > 0, step=step)
                 self.regressions[name] = known
             products = sums[name].reshape(-1, len(self.grid), len(grams[part]))
             heads.append(known.heads(products, self.priors).float().reshape(sums[name].shape))

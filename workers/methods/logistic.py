@@ -113,7 +113,7 @@ class Logistic(Method):
     )
     traits = Traits(
         lossy=False, discounted=False, aggregates=False, incremental=True, inner_blocks=True, cross_validates=True,
-        once=(GRAM, COUNTS, _INNER_GRAM, SKETCH, _INNER_SKETCH),
+        once=(GRAM, COUNTS, _INNER_GRAM, SKETCH, _INNER_SKETCH), fast_server_lr=3.0,
     )  # fmt: skip
     per_unit = "clipped_logistic"
     _has_outline = True
@@ -220,7 +220,10 @@ class Logistic(Method):
         return ""
 
     def merge(self, state: State, folded: Mapping[str, Tensors], server_lr: float) -> State:
-        """Add the changes to the sums, fit each candidate to its targets, and choose the best."""
+        """Add the changes to the sums, fit each candidate to its targets, and choose the best.
+
+        server_lr lengthens ADMM's steps, and leaves its fixed point alone. It reaches the clients in the class weights.
+        """
         model, widths = dict(state.tensors[ALL]), _widths(state.tensors[ALL])
         solvers = self._solvers_of(model)
         is_first = START not in state.server
@@ -235,7 +238,7 @@ class Logistic(Method):
             sums = _stand_ins.advanced(sums, counts, solver, heads, model["solver.class_weights"])
         totals, grams = _stand_ins.included(sums, grams)
         for solver, start in zip(solvers, priors, strict=True):
-            fitted = solver.fit(grams, totals, start)
+            fitted = solver.fit(grams, totals, start, server_lr)
             totals = _stand_ins.cautious(totals, solver)
             model |= {SOLVER + name: t for name, t in zip(solver.names(_admm.CANDIDATES), fitted, strict=True)}
         delivered, *of_folds = choices(solvers, totals)
@@ -243,7 +246,7 @@ class Logistic(Method):
         if of_folds:
             model[CHOICES] = torch.tensor(of_folds, dtype=torch.float32)
         weights = _balanced(_stand_ins.counted(sums, counts)) if self.params.class_weight else torch.ones(len(counts))
-        return replace(state, tensors={ALL: model | {"solver.class_weights": weights}}, server=sums)
+        return replace(state, tensors={ALL: model | {"solver.class_weights": server_lr * weights}}, server=sums)
 
     def model_change(self, before: State, after: State) -> float:
         """How far the average candidate has turned, in the solver where that is most. No score has a part in it."""
