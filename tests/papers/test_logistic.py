@@ -54,13 +54,13 @@ class Federation:
         self.private[i] = made.private
         return made.tensors
 
-    def run(self, versions=20, is_away=lambda owner, version: False):
+    def run(self, versions=20, is_away=lambda owner, version: False, server_lr=1.0):
         for _ in range(versions):
             total = {}
             for owner in range(len(self.train)):
                 if not is_away(owner, self.version):
                     total = added(total, self.update(owner))
-            self.state, self.version = self.method.merge(self.state, {ALL: total}, 1.0), self.version + 1
+            self.state, self.version = self.method.merge(self.state, {ALL: total}, server_lr), self.version + 1
         return self.method.restore(self.setting, ALL, self.tensors).requires_grad_(False)
 
 
@@ -88,6 +88,17 @@ def test_it_ends_at_the_pooled_logistic_regression_of_scikit_learn(class_weight)
     expected = pooled.fit(unit.numpy(), train.y.numpy()).predict_proba(functional.normalize(test.x).numpy())
     model = Federation(train, class_weight=class_weight, **ONE).run()
     assert abs(model(test.x).softmax(dim=1).numpy() - expected).max() < 0.01
+
+
+@pytest.mark.parametrize("class_weight", [None, "balanced"])
+def test_longer_steps_reach_the_same_head_sooner_if_the_penalty_is_weak(class_weight):
+    def after(versions, server_lr):
+        train, weak = drawn(40, 2, shares=(2.0, 1, 1, 1)), ONE | {"penalties": [0.003]}
+        return Federation(train, 1, class_weight=class_weight, **weak).run(versions, server_lr=server_lr)
+
+    solution = after(150, 1.0)
+    assert distance(after(80, 3.0), solution) < 0.005
+    assert distance(after(5, 3.0), solution) < 0.75 * distance(after(5, 1.0), solution)
 
 
 def test_the_result_does_not_depend_on_who_owns_which_image():

@@ -71,9 +71,25 @@ def test_a_settled_run_goes_on_with_a_lower_tolerance_or_another_site(images, tm
     assert counted(sites.run(joint(finer, sites=(*SITES, "west"))), "west") >= 3
 
 
-def test_older_sites_get_no_key_that_they_do_not_know():
-    same_counts = {"versions": 20, "in_flight": 3, "quorum": 2, "floor": 2}
-    assert canonical(Setting(experiment=joint())) == canonical(Setting(experiment=joint(same_counts)))
+def test_older_sites_get_no_key_or_value_that_they_do_not_know():
+    new, old = joint(NEW | {"server_lr": 3}), joint({"versions": 20, "in_flight": 3, "quorum": 2, "floor": 2})
+    assert canonical(Setting(experiment=new)) == canonical(Setting(experiment=old))
+
+
+@pytest.mark.parametrize(
+    ("rounds", "method", "inner_blocks", "server_lr"),
+    [
+        (NEW, "logistic", True, 3),
+        (NEW | {"tolerance": 0}, "logistic", True, 3),
+        (NEW | {"server_lr": 1}, "logistic", True, 1),
+        (NEW, "logistic", False, 1),
+        (NEW, "fedclip", True, 1),
+        (OLD, "logistic", True, 1),
+    ],
+)
+def test_only_logistic_with_inner_blocks_and_a_tolerance_takes_longer_steps(rounds, method, inner_blocks, server_lr):
+    model = {"backbone": BACKBONE, "inner_blocks": inner_blocks}
+    assert joint(rounds, method=method, model=model).rounds.server_lr == server_lr
 
 
 @pytest.mark.slow
