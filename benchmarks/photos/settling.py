@@ -75,13 +75,12 @@ def against_all_rounds(run: Run) -> Figures:
 
 
 def with_error_rate(run: Run, rate: float) -> Figures:
-    """How many test images both models answer if they promise an error rate, and how many answers are wrong."""
-    for arm, rounds in {"settled": {"tolerance": TOLERANCE}, "20 rounds": ALL_ROUNDS}.items():
-        doubt = run(rounds=rounds, evaluate={"error_rate": rate}).reliability
-        owners = doubt.answers.values() if doubt else ()
-        answered = sum(owner.answered for owner in owners)
-        yield f"answered: {arm}", 100 * answered / max(1, sum(owner.images for owner in owners))
-        yield f"wrong: {arm}", 100 * sum(owner.wrong for owner in owners) / max(1, answered)
+    """How many test images the settled model answers if it promises an error rate, and how many answers are wrong."""
+    doubt = run(evaluate={"error_rate": rate}).reliability
+    owners = doubt.answers.values() if doubt else ()
+    answered = sum(owner.answered for owner in owners)
+    yield "answered", 100 * answered / max(1, sum(owner.images for owner in owners))
+    yield "wrong", 100 * sum(owner.wrong for owner in owners) / max(1, answered)
 
 
 def with_slow_owners(run: Run, counts: tuple[int, ...]) -> Figures:
