@@ -8,10 +8,11 @@ shutdown does not wait for a child that has only half of a task.
 import os
 import signal
 import sys
-from multiprocessing import Pipe
-from multiprocessing.connection import Connection
+from collections.abc import Callable
+from functools import partial
 from typing import Any, NoReturn
 
+from billiard.connection import Connection, Pipe
 from billiard.einfo import ExceptionInfo
 from celery.concurrency.asynpool import AsynPool
 from celery.concurrency.prefork import TaskPool
@@ -34,10 +35,16 @@ def exit_child(status: int) -> NoReturn:
 def exit_after_task(id: str, failed: TaskFailed | None) -> NoReturn:
     """End this child, and leave the cause for the parent. id: Celery's for the task."""
     try:
-        if failed and Children.causes_out:  # a spawned child does not have the pipe
+        if failed and Children.causes_out:
             Children.causes_out.send((id, failed.cause))
     finally:
         exit_child(AFTER_TASK)
+
+
+def _start_child(causes_out: Connection, initializer: Callable[..., None], *arguments: Any) -> None:
+    """Give a new child the pipe, which a spawned one does not inherit, and let Celery prepare it."""
+    Children.causes_out = causes_out
+    initializer(*arguments)
 
 
 class Children(AsynPool):  # type: ignore[misc]
@@ -46,8 +53,9 @@ class Children(AsynPool):  # type: ignore[misc]
     causes_out: Connection | None = None
 
     def __init__(self, *arguments: Any, **options: Any) -> None:
-        self._causes_in, Children.causes_out = Pipe(duplex=False)
+        self._causes_in, causes_out = Pipe(duplex=False)
         self._causes: dict[str, str] = {}
+        options["initializer"] = partial(_start_child, causes_out, options["initializer"])
         super().__init__(*arguments, **options)
 
     def ready(self) -> int:

@@ -146,3 +146,12 @@ def needs_haproxy() -> None:
         haproxy()
     except ConfigError:
         needed(None, "HAProxy")
+
+
+def without_forks(folder: Path) -> dict[str, str]:
+    """Variables with which a worker spawns its children, as on a Mac and beside NVIDIA's driver."""
+    folder = folder / "without-forks"
+    folder.mkdir(exist_ok=True)
+    patch = "from quorate.infra.local import forked_process\nforked_process.FORKS = False\n"
+    (folder / "sitecustomize.py").write_text(patch)
+    return {"PYTHONPATH": f"{folder}:{Path(__file__).parents[2]}"}

@@ -28,7 +28,7 @@ def start_site(name: str, folder: Path, env: Mapping[str, str], more_yaml: str =
         site = {"data": {"name": "folder", "params": {"root": "images"}}, "plugins": ["tests.support.toys:ToyBackbone"]}
         (own / "site.yaml").write_text(yaml.safe_dump(site) + more_yaml)
     (own / "worker.log").unlink(missing_ok=True)
-    env = {**env, "PYTHONPATH": str(ROOT), "QUORATE_CACHE": str(own / "cache")}
+    env = {"PYTHONPATH": str(ROOT), **env, "QUORATE_CACHE": str(own / "cache")}
     return start("worker", [*CLI, "worker", "--site", name, "--data", "site.yaml"], own, env=env, cwd=own)
 
 

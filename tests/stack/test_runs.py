@@ -16,7 +16,7 @@ from quorate.infra.local.child_process import wait_for
 from quorate.infra.local.local_servers import S3, Redis, s3_program, valkey
 from quorate.infra.runtime import connect
 from quorate.orchestrator.storage.commits import Commits
-from tests.stack.servers import environment, needed, settings
+from tests.stack.servers import environment, needed, settings, without_forks
 from tests.support.fork_server import start
 from tests.support.stack_commands import CLI, ROOT, WITHIN_S, quorate, up
 from tests.support.toys import paint
@@ -34,7 +34,7 @@ def synchronous(tmp_path: Path) -> Path:
     return path
 
 
-def test_one_process_one_worker_and_three_workers_end_in_the_same_bytes(synchronous: Path, tmp_path: Path) -> None:
+def test_one_process_a_spawned_worker_and_three_forked_end_in_the_same_bytes(synchronous: Path, tmp_path: Path) -> None:
     needed(valkey(), "Valkey")
     needed(s3_program(), "MinIO")
     alone = {"QUORATE_CACHE": str(tmp_path / "other cache")}
@@ -42,8 +42,8 @@ def test_one_process_one_worker_and_three_workers_end_in_the_same_bytes(synchron
     embedded = quorate(str(synchronous), env=alone | {"OMP_NUM_THREADS": "2"}, cwd=tmp_path)  # a Python of its own
     shared = quorate(str(synchronous), *several, env=alone, cwd=tmp_path)
     found = {}
-    for workers in (1, 3):
-        with up(tmp_path / f"up-{workers}", workers) as env:
+    for workers, variables in ((1, without_forks(tmp_path)), (3, {})):
+        with up(tmp_path / f"up-{workers}", workers, **variables) as env:
             found[workers] = quorate(str(synchronous), env=env, cwd=tmp_path / f"up-{workers}")
             if workers == 3:  # tasks of several clients, too, give the bytes that they give in one process
                 of_several = quorate(str(synchronous), *several, env=env, cwd=tmp_path / f"up-{workers}")

@@ -23,7 +23,7 @@ from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.storage.commits import Commits
 from quorate.schemas.messages import ClientResult, Manifest, TaskFailure, to_loop
 from quorate.schemas.run_records import Event
-from tests.stack.servers import HANGS_S, eventually
+from tests.stack.servers import HANGS_S, eventually, without_forks
 from tests.stack.sites import CLI, ROOT, exported, start_site, wait_until_ready
 from tests.support.embedded import ignore
 from tests.support.fork_server import run
@@ -56,7 +56,8 @@ class Stack:
         return done.stdout
 
     def start(self, site: str, more_yaml: str = "") -> Child:
-        worker = start_site(site, self.folder, exported(self.up / f"sites/{site}.env"), more_yaml)
+        machine = without_forks(self.folder) if site == "clinic" else {}
+        worker = start_site(site, self.folder, exported(self.up / f"sites/{site}.env") | machine, more_yaml)
         self.cleanup.callback(worker.stop)
         return worker
 

@@ -5,6 +5,7 @@ import json
 import re
 import signal
 import socket
+import subprocess
 import sys
 import time
 from collections.abc import Callable, Iterator
@@ -28,7 +29,16 @@ from quorate.schemas.errors import BusError, ConfigError, StoreError
 from quorate.schemas.experiment import Data, Experiment, Setting
 from quorate.schemas.messages import ClientSlot, Description, Manifest, Task, TaskFailure
 from quorate.workers import celery_worker
-from tests.stack.servers import HANGS_S, asked_to_tell, environment, eventually, refusing_writes, settings, shown_on
+from tests.stack.servers import (
+    HANGS_S,
+    asked_to_tell,
+    environment,
+    eventually,
+    refusing_writes,
+    settings,
+    shown_on,
+    without_forks,
+)
 from tests.support.fork_server import start
 from tests.support.toys import Office, experiment, paint
 
@@ -49,11 +59,11 @@ class Stack:
         alive = [child for child in self.children if not child.ended()]
         return alive[0] if alive else self.worker("--pool")
 
-    def worker(self, *arguments: str) -> Child:
+    def worker(self, *arguments: str, **variables: str) -> Child:
         """Start one, and wait until it serves its queue."""
         command = [sys.executable, "-m", "quorate.workers.celery_worker", *arguments]
         env = {k: v for k, v in self.env.items() if "S3" not in k and "BLOBS" not in k}
-        child = start(f"worker-{len(self.children)}", command, self.folder, env=env)
+        child = start(f"worker-{len(self.children)}", command, self.folder, env=env | variables)
         self.children.append(child)
         wait_for(lambda: '"event": "ready"' in child.log.read_text(), child, HANGS_S)
         return child
@@ -256,6 +266,30 @@ def test_a_worker_that_is_told_to_stop_gives_its_task_back(stack: Stack, images:
     assert stack.answer(task).author == "manifest"
     for line in worker.log.read_text().splitlines():
         json.loads(line)  # Celery's words about its own shutdown too
+
+
+def test_a_worker_that_spawns_names_a_fault_replaces_its_child_and_gives_its_task_back(stack, images, tmp_path):
+    stack.stop()
+    worker = stack.worker("--pool", **without_forks(tmp_path))
+    with redis.Redis.from_url(stack.redis.url).pubsub() as monitor:
+        monitor.psubscribe("*celeryev*task*")
+        asked_to_tell(stack.redis.url)
+        stack.answer(stack.send(stack.describe(asked_of("FullDisk"))))
+        events = (base64.b64decode(json.loads(m["data"])["body"]) for m in monitor.listen() if m["type"] == "pmessage")
+        failure = next(event for event in events if b"task-failed" in event)
+    late = stack.describe(asked_of("Blocking", root=str(tmp_path / "late"))).model_copy(update={"deadline_s": 1.0})
+    assert "within the deadline" in TaskFailure.model_validate_json(stack.answer(stack.send(late)).body).message
+    task = stack.send(stack.describe(asked_of("Blocking", root=str(images))))
+    pid = images.with_suffix(".pid")
+    eventually(lambda: pid.exists() and bool(pid.read_text()), "the task is at work")
+    assert b"spawn_main" in subprocess.check_output(["ps", "-ww", "-o", "command=", "-p", pid.read_text()])
+    worker.process.send_signal(signal.SIGTERM)
+    assert worker.process.wait(HANGS_S) == 0
+    images.with_suffix(".go").touch()
+    stack.pool_worker()
+    assert stack.answer(task).author == "manifest"
+    assert [line for line in worker.log.read_text().splitlines() if not line.startswith("{")] == []
+    assert b"disk is full" in failure
 
 
 def test_a_killed_worker_leaves_no_grant_to_be_seen(stack: Stack, images: Path) -> None:

@@ -30,10 +30,10 @@ def output_of(*arguments: str, env: dict[str, str], cwd: Path) -> str:
 
 
 @contextmanager
-def up(folder: Path, workers: int) -> Iterator[dict[str, str]]:
+def up(folder: Path, workers: int, **variables: str) -> Iterator[dict[str, str]]:
     """`quorate up` in a folder of its own; the environment that it tells a user to source."""
     folder.mkdir()
-    env = {"PYTHONPATH": str(ROOT), "QUORATE_CACHE": str(folder.parent / "cache")}
+    env = {"PYTHONPATH": str(ROOT), "QUORATE_CACHE": str(folder.parent / "cache"), **variables}
     child = start("up", [*CLI, "up", "--workers", str(workers)], folder, env=env, cwd=folder)
     try:
         wait_for(lambda: "In another shell" in child.log.read_text(), child, WITHIN_S)
