@@ -119,6 +119,13 @@ def _address(value: str) -> str:
     return value
 
 
+def _device(value: str) -> str:
+    device = value.strip().lower() or "auto"
+    if device not in ("auto", "cpu"):
+        raise ValueError("must be cpu, or auto for a GPU if there is one; CUDA_VISIBLE_DEVICES selects among GPUs")
+    return device
+
+
 Blobs = Annotated[str, AfterValidator(lambda url: _url(url, ("file", "http", "https")))]
 State = Annotated[str, AfterValidator(lambda url: _url(url, ("file", *REDIS)))]
 Bus = Annotated[str, AfterValidator(lambda url: _url(url, ("local", *REDIS)))]
@@ -177,6 +184,7 @@ class Settings(BaseSettings):
     weights: the folder with the copies that `quorate weights` writes. A backbone that is there is not downloaded.
     patience_s: seconds that the loop waits for a server that does not answer.
     serve_token: the secret that clients of `quorate serve` must send.
+    device: `cpu` keeps all work of this process off the GPUs; `auto` uses a GPU if there is one.
     """
 
     model_config = SettingsConfigDict(env_prefix=PREFIX, frozen=True, extra="ignore")
@@ -204,6 +212,7 @@ class Settings(BaseSettings):
     weights: Path = Path("weights")
     patience_s: float = Field(default=300.0, ge=0, le=86_400, allow_inf_nan=False)
     serve_token: SecretStr = SecretStr("")
+    device: Annotated[str, AfterValidator(_device)] = "auto"
 
     @field_validator("log", mode="before")
     @classmethod
@@ -302,8 +311,20 @@ def weights_beside(site: Path | None) -> Iterator[None]:
 
 def current_worker_key() -> str | None:
     """QUORATE_WORKER_KEY, or what its file holds now. None if neither is set. Raises SettingsError."""
-    from_file: str | None = _Files(Settings).get_field_value(Settings.model_fields["worker_key"], "worker_key")[0]
-    return os.environ.get(f"{PREFIX}WORKER_KEY", "").strip("\r\n") or from_file
+    return _current_value("worker_key")
+
+
+def forces_cpu() -> bool:
+    """Whether QUORATE_DEVICE is `cpu`. Raises SettingsError, but not for a mistake in another setting."""
+    try:
+        return _device(_current_value("device") or "") == "cpu"
+    except ValueError as e:
+        raise SettingsError(f"{PREFIX}DEVICE: {e}") from None
+
+
+def _current_value(name: str) -> str | None:
+    from_file: str | None = _Files(Settings).get_field_value(Settings.model_fields[name], name)[0]
+    return os.environ.get(PREFIX + name.upper(), "").strip("\r\n") or from_file
 
 
 def folder(url: str) -> Path:

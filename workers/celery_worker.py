@@ -28,7 +28,7 @@ from quorate.infra.bus import TaskFailed, queue
 from quorate.infra.libraries import loading_torch
 from quorate.infra.local.forked_process import FORKS
 from quorate.infra.runtime import connect_worker, worker_key
-from quorate.infra.settings import read
+from quorate.infra.settings import forces_cpu, read
 from quorate.infra.sites.events import EventWriter
 from quorate.infra.state import StateStore
 from quorate.infra.stream import StreamWriter
@@ -214,7 +214,7 @@ class Process:
             return True
         reason, only_gpu = problem.why if problem else "torch does not find it", len(set(self.gpus)) == 1
         if problem is None or problem.broken:
-            hint = "restart the machine or repair the GPU; CUDA_VISIBLE_DEVICES selects other GPUs, or none"
+            hint = "restart the machine or repair the GPU; CUDA_VISIBLE_DEVICES selects others, QUORATE_DEVICE=cpu none"
             log.error(f"{name}, not used: {reason} ({hint})")
             return False
         log.warning(f"{name}, not used: {reason}" + ("; this process runs on the CPU" if only_gpu else ""))
@@ -307,7 +307,7 @@ def load() -> None:
 def visible_gpus() -> tuple[str, ...]:
     """A value of CUDA_VISIBLE_DEVICES for each usable GPU. Another process finds them: this one never loads CUDA."""
     cards = [path for pattern in CARDS for path in DEVICES.glob(pattern)]
-    if not cards:
+    if not cards or forces_cpu():
         return ()
     with warn_if_slow("still loading torch to find the GPUs: is this disk slow?"):
         program = [sys.executable, "-m", "quorate.workers.device"]

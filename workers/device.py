@@ -17,6 +17,8 @@ from functools import cache
 import torch
 from torch.nn.attention import SDPBackend, sdpa_kernel
 
+from quorate.infra.settings import forces_cpu
+
 CPU = torch.device("cpu")
 
 DRIVERS = {"12": 525, "13": 580}
@@ -40,7 +42,12 @@ def best() -> torch.device:
 
 @cache
 def tested() -> tuple[torch.device, DeviceProblem | None]:
-    """The device that this process uses: the best one, or the CPU with the reason why not the best one."""
+    """The device that this process uses: the best one, or the CPU with the reason why not the best one.
+
+    With QUORATE_DEVICE=cpu it is the CPU, and no GPU is touched.
+    """
+    if forces_cpu():
+        return CPU, None
     device = best()
     if device.type != "cpu":
         problem = test(device)

@@ -49,7 +49,7 @@ pytestmark = pytest.mark.stack
 
 
 def type_in(folder: Path, *commands: list[str]) -> None:
-    env = {k: v for k, v in os.environ.items() if not k.startswith("QUORATE_")}
+    env = {k: v for k, v in os.environ.items() if not k.startswith("QUORATE_")} | {"QUORATE_DEVICE": "cpu"}
     env |= {"PYTHONPATH": str(ROOT), "QUORATE_CACHE": str(folder / "cache")}
     for words in commands:
         ran = fork_server.run([*QUORATE, *words], cwd=folder, env=env)

@@ -37,6 +37,7 @@ celery_worker.visible_gpus = lambda: ("0",)
 """
 
 
+@pytest.mark.gpu
 def test_a_worker_whose_only_gpu_fails_its_test_says_so_and_leaves(stage: Field) -> None:
     folder = stage.folder / "broken-card"
     folder.mkdir()

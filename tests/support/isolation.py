@@ -1,8 +1,9 @@
-"""A plugin of pytest that hides the developer's settings and cache from the tests and from what they start."""
+"""A plugin of pytest that hides the developer's settings, cache and GPU from the tests and from what they start."""
 
 import os
 import shutil
 import tempfile
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
@@ -21,6 +22,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 @pytest.hookimpl(tryfirst=True)  # before pytest reads --basetemp
 def pytest_configure(config: pytest.Config) -> None:
+    config.addinivalue_line("markers", "gpu: is about a GPU; all other tests run with QUORATE_DEVICE=cpu")
     if hasattr(config, "workerinput"):  # a process of xdist inherits the environment
         return
     in_memory = config.getoption("--in-memory") and not config.option.basetemp and has_room(MEMORY)
@@ -33,6 +35,22 @@ def pytest_configure(config: pytest.Config) -> None:
     isolate(patch, session / "cache")
 
 
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_protocol(item: pytest.Item) -> Iterator[None]:
+    """Let a test with the mark `gpu`, and its fixtures of any scope, choose the device as a user's process does."""
+    if not item.get_closest_marker("gpu"):
+        return (yield)
+    from quorate.workers.device import tested  # only here, because it imports torch
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("QUORATE_DEVICE", "auto")
+        tested.cache_clear()
+        try:
+            return (yield)
+        finally:
+            tested.cache_clear()
+
+
 def has_room(folder: Path) -> bool:
     """Whether it has more than twice the 3 GB that the slow tier writes, and programs may run from it."""
     if not os.access(folder, os.W_OK):
@@ -41,11 +59,12 @@ def has_room(folder: Path) -> bool:
 
 
 def isolate(patch: pytest.MonkeyPatch, cache: Path) -> None:
-    """Remove all settings, and set the cache. Downloaded weights are in Hugging Face's cache, which stays."""
+    """Remove all settings, force the CPU, and set the cache. Downloaded weights stay in Hugging Face's cache."""
     for name in list(os.environ):
         if name.upper().startswith("QUORATE_") and name not in STEERING:
             patch.delenv(name)
     patch.setenv("QUORATE_CACHE", str(cache))
+    patch.setenv("QUORATE_DEVICE", "cpu")
     patch.setenv(CACHE, str(cache))
 
 

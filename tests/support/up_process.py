@@ -21,6 +21,7 @@ def up(folder: Path, *options: str) -> Iterator[subprocess.Popen[bytes]]:
     """A running `quorate up` in a folder, once it says what to type."""
     needed(valkey(), "Valkey"), needed(s3_program(), "MinIO")
     clean = {name: value for name, value in os.environ.items() if not name.startswith("QUORATE_")}
+    clean["QUORATE_DEVICE"] = "cpu"
     with (folder / "out").open("wb") as out:
         process = subprocess.Popen(
             [*UP, *options], cwd=folder, stdout=out, stderr=out, env=clean, start_new_session=True

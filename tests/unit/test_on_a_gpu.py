@@ -20,7 +20,11 @@ from quorate.workers.training import Recipe
 from tests.support.toys import setting
 from tests.support.worker_bench import Bench
 
-pytestmark = pytest.mark.skipif(not torch.cuda.is_available(), reason="torch finds no GPU here")
+pytestmark = [
+    pytest.mark.gpu,
+    pytest.mark.slow,
+    pytest.mark.skipif(not torch.cuda.is_available(), reason="torch finds no GPU here"),
+]
 
 
 @pytest.fixture(scope="module")

@@ -149,6 +149,7 @@ def ask(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Ask:
         ('[0, ""]', "", ()),
     ],
 )
+@pytest.mark.gpu
 def test_a_worker_has_a_process_for_each_gpu(ask: Ask, printed: str, named: str, gpus: tuple[str, ...]) -> None:
     with capture_logs() as said:
         assert ask(printed, named) == gpus
@@ -163,6 +164,7 @@ def test_a_worker_has_a_process_for_each_gpu(ask: Ask, printed: str, named: str,
         ("", "1 GPU, not used: ImportError: no libcudart.so.13"),
     ],
 )
+@pytest.mark.gpu
 def test_a_worker_says_why_it_does_not_use_its_gpus(ask: Ask, printed: str, said: str) -> None:
     with capture_logs() as lines:
         assert ask(printed, "") == ()
@@ -183,6 +185,7 @@ def test_the_reason_of_a_gpu_that_is_not_used_is_in_plain_words(monkeypatch: pyt
 @pytest.mark.parametrize(
     ("has_driver", "named", "is_told"), [(True, "0", True), (True, "", False), (False, "0", False)]
 )
+@pytest.mark.gpu
 def test_the_cpu_build_beside_a_card_names_the_cure(
     monkeypatch: pytest.MonkeyPatch, has_driver: bool, named: str, is_told: bool
 ) -> None:
@@ -205,15 +208,12 @@ def test_the_cpu_build_beside_a_card_names_the_cure(
     assert problem is None or ("`make install-cuda`" in problem.why and not problem.broken)
 
 
+@pytest.mark.gpu
 def test_a_device_is_tested_by_a_product(monkeypatch: pytest.MonkeyPatch) -> None:
     meta = device.test(torch.device("meta"))  # of which nothing can be fetched: as good as broken
     assert meta is not None and meta.broken
     monkeypatch.setattr(device, "best", lambda: torch.device("meta"))
-    device.tested.cache_clear()
-    try:
-        assert device.tested() == (torch.device("cpu"), meta)
-    finally:
-        device.tested.cache_clear()
+    assert device.tested() == (torch.device("cpu"), meta)
 
 
 def test_the_passes_go_one_by_one_where_memory_is_short() -> None:

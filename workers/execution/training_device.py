@@ -2,6 +2,7 @@
 
 import torch
 
+from quorate.infra.settings import forces_cpu
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment
 from quorate.workers import device
@@ -21,10 +22,13 @@ def check(experiment: Experiment) -> None:
     if experiment.device != "cuda":
         return
     found, problem = device.tested()
-    if found.type != "cuda":
-        why = f": {problem.why}" if problem else ""
-        hint = "use device: auto, or a worker with a CUDA GPU"
-        raise ConfigError(f"the experiment trains on a GPU (device: cuda), but there is none here{why}", hint=hint)
+    if found.type == "cuda":
+        return
+    cause = f"there is none here: {problem.why}" if problem else "there is none here"
+    hint = "use device: auto, or a worker with a CUDA GPU"
+    if forces_cpu() and not problem:
+        cause, hint = "QUORATE_DEVICE is cpu", "use device: auto, or unset that variable"
+    raise ConfigError(f"the experiment trains on a GPU (device: cuda), but {cause}", hint=hint)
 
 
 def choose(experiment: Experiment, method: Method, parameters: int, towers: torch.device) -> torch.device:
