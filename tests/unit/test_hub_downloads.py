@@ -12,6 +12,8 @@ from huggingface_hub import constants, file_download
 
 from quorate.schemas.errors import ConfigError
 from quorate.workers.models._transformers import download
+from quorate.workers.models.open_clip import OpenClip
+from tests.support.medical_clips import save_biomedclip
 
 NAME, COMMIT = "example/siglip", "a" * 40
 FILES = {
@@ -113,6 +115,58 @@ def test_a_hub_that_never_answers_is_given_up(hub, monkeypatch):
         monkeypatch.setattr(constants, "ENDPOINT", f"http://127.0.0.1:{silent.getsockname()[1]}")
         with pytest.raises(Exception, match="timed out"):
             download(NAME)
+
+
+@pytest.mark.parametrize(
+    "config",
+    [
+        {"model_type": "dinov2", "image_size": 518, "patch_size": 14},
+        {"model_type": "resnet", "num_channels": 3},
+        {"model_type": "siglip_vision_model", "image_size": 448},
+        {"architecture": "resnet18", "pretrained_cfg": {}},
+    ],
+)
+def test_a_model_without_a_text_tower_is_refused_before_its_weights_are_downloaded(hub, config):
+    hub.files["config.json"] = json.dumps(config).encode()
+    with pytest.raises(ConfigError, match=f"{NAME}: this model has no text tower"):
+        download(NAME)
+    assert not any(path.endswith("model.safetensors") for path in hub.requests)
+
+
+@pytest.mark.parametrize("of_timm", [{}, {"config.json": b'{"pretrained_cfg": {}}'}])
+def test_a_model_in_the_format_of_open_clip_gets_the_command_for_its_folder(hub, of_timm):
+    hub.files = {"open_clip_config.json": b"{}", **of_timm}
+    with pytest.raises(ConfigError, match=f"hf download {NAME} --local-dir"):
+        download(NAME)
+
+
+def test_a_gated_model_says_how_to_get_access(hub, monkeypatch):
+    def refuse(self):
+        if self.path.startswith("/api/"):
+            return Answers.do_GET(self)
+        self.send_response(401)
+        self.send_header("x-error-code", "GatedRepo")
+        return self.end_headers()
+
+    monkeypatch.setattr(Answers, "do_HEAD", refuse)
+    with pytest.raises(ConfigError, match="hf auth login"):
+        OpenClip(OpenClip.Params(repo=NAME)).find()
+
+
+@pytest.mark.slow
+def test_the_config_of_a_text_tower_is_downloaded_at_most_once(hub, tmp_path):
+    save_biomedclip(folder := tmp_path / "model", text_tower=NAME)
+
+    def requests():
+        hub.requests.clear()
+        OpenClip(OpenClip.Params(weights=folder)).encode_texts(["a"])
+        return hub.requests
+
+    assert not requests()
+    hub.files["config.json"] = (folder / "text_tower/config.json").read_bytes()
+    shutil.rmtree(folder / "text_tower")
+    assert requests()
+    assert not requests()
 
 
 def test_naflex_is_refused_before_its_weights_are_downloaded(hub):

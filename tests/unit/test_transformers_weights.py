@@ -111,7 +111,7 @@ def test_an_export_holds_the_backbone_in_the_form_of_open_clip(saved, tmp_path):
         ("config.json", {"model_type": "blip"}, "model_type: Input should be 'clip' or 'siglip'"),
         ("config.json", '{"model_type": "siglip"}', "it has no spiece.model"),
         ("config.json", {"model_type": "siglip2"}, "NaFlex models, which take images of any shape, are not supported"),
-        ("config.json", '{"model_type": "siglip", "vision_config": {"hidden_size": 8}}', "none of the sizes"),
+        ("config.json", '{"model_type": "siglip", "vision_config": {"hidden_size": 0}}', "hidden_size"),
         ("config.json", {"text_config": {"hidden_act": "gelu"}}, "different activations"),
         ("config.json", {"text_config": {"layer_norm_eps": 1e-6}}, "layer_norm_eps"),
         ("config.json", {"text_config": {"num_hidden_layers": 10**9}}, "num_hidden_layers"),

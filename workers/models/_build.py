@@ -18,7 +18,9 @@ from torch.overrides import TorchFunctionMode
 
 from quorate.schemas.errors import ConfigError
 from quorate.workers.models._reproducible import BATCH
-from quorate.workers.models._weights import ARRAYS, HINT, one_line, read, with_whole_table
+from quorate.workers.models._text_config import text_config
+from quorate.workers.models._towers import prepare
+from quorate.workers.models._weights import ARRAYS, HINT, TABLE, one_line, read, with_whole_table
 from quorate.workers.tensors import Tensors
 
 Precision = Literal["fp32", "bf16", "fp16"]
@@ -54,6 +56,7 @@ class Checkpoint:
     cpu_batch: rows that a CPU encodes together. Another number may change the last bit of features that runs rely on.
     prefers_bf16: with the precision fp32, images are encoded in bf16 on a device where that is fast.
     prefers_int8: a CPU on which bf16 is not fast encodes them in int8, if it can.
+    inspects_tower: an image tower of timm is tried out, to see whether it allows inner blocks and int8.
     """
 
     name: str
@@ -68,6 +71,7 @@ class Checkpoint:
     cpu_batch: int = BATCH
     prefers_bf16: bool = False
     prefers_int8: bool = False
+    inspects_tower: bool = False
 
     @property
     def model_config(self) -> dict[str, Any]:
@@ -111,6 +115,8 @@ def build(checkpoint: Checkpoint, device: torch.device) -> nn.Module:
             _WithoutInitialisation() if is_filled_whole else nullcontext(),
         ):
             model = _empty(checkpoint, device)
+    except ConfigError:
+        raise
     except Exception as e:  # open_clip and its libraries raise all kinds of errors
         raise ConfigError(f"open_clip cannot build {checkpoint.name}: {one_line(e)}") from e
     if is_filled_whole:
@@ -144,6 +150,7 @@ def _use_tanh(tower: nn.Module) -> None:
 def _empty(checkpoint: Checkpoint, device: torch.device) -> Any:
     open_clip = library(checkpoint.config)
     config = checkpoint.model_config if checkpoint.of_transformers else {}
+    config |= prepare(checkpoint.architecture, text_config(checkpoint.architecture, checkpoint.weights.parent))
     with device if device == SHAPES_ONLY else nullcontext(), _without_warning("No pretrained weights loaded"):
         return open_clip.create_model(
             "ViT-B-32" if checkpoint.of_transformers else checkpoint.name,  # whose sizes are all replaced below
@@ -244,6 +251,8 @@ def _is_of(name: str, tensors: Tensors, checkpoint: Checkpoint) -> bool:
     patches, patch = tensors.get("visual.conv1.weight"), config["vision_cfg"].get("patch_size", 16)
     if patches is None or patches.shape[-1] != patch or patches.shape[0] != config["vision_cfg"].get("width", 768):
         return False  # decided without building it, which is possible only for ViTs
+    if "hf_model_name" in config["text_cfg"] and any(key.endswith(TABLE) for key in tensors):
+        return False  # their text tower is open_clip's own, so the hub need not be asked for this one's config
     try:
         model = _empty(replace(checkpoint, name=name, architecture=config), SHAPES_ONLY)
         model.load_state_dict(_converted(model, tensors), assign=True)

@@ -24,6 +24,7 @@ from quorate.workers.models._build import SHAPES_ONLY, Checkpoint, Precision, bu
 from quorate.workers.models._module_copies import replaced
 from quorate.workers.models._packed import packed, with_fewer_copies
 from quorate.workers.models._reproducible import BATCH, batch_size, deterministic, encode
+from quorate.workers.models._tower_shape import NOT_INSPECTED, needs_inspection
 from quorate.workers.models._unavailable import WeightsUnavailable
 from quorate.workers.models._weights import inspect, one_line
 from quorate.workers.models._weights_hash import weights_hash
@@ -202,7 +203,13 @@ class Clip(Backbone):
     @cached_property
     def _uses_int8(self) -> bool:
         """Whether the products of the frozen image tower are in int8."""
-        return self._wants_int8 and not _int8.obstacle(self.checkpoint.architecture["vision_cfg"])
+        return self._wants_int8 and not self._int8_obstacle
+
+    @property
+    def _int8_obstacle(self) -> str:
+        vision = self.checkpoint.architecture["vision_cfg"]
+        is_allowed = self.checkpoint.inspects_tower or "_siglip_" in str(vision.get("timm_model_name"))  # as in 0.16
+        return _int8.obstacle(vision) or ("" if is_allowed or not needs_inspection(vision) else NOT_INSPECTED)
 
     @property
     def _wants_int8(self) -> bool:
@@ -219,7 +226,7 @@ class Clip(Backbone):
             with deterministic():  # the rotated weights must not depend on the number of threads either
                 return replaced(self._model, {"visual": _int8.quantised(with_fewer_copies(self._model.visual))})
         if self._wants_int8:  # as an error, because commands show no other lines of the log
-            reason = _int8.obstacle(self.checkpoint.architecture["vision_cfg"])
+            reason = self._int8_obstacle
             log.error("images are encoded in fp32, which is slower but gives as good a model", reason=reason)
         if self.image_batch == 1 and self.checkpoint.precision == "fp32":
             dtype = torch.bfloat16 if self._uses_autocast else torch.float32

@@ -15,6 +15,8 @@ from quorate.workers.models import _block_statistics
 from quorate.workers.models._build import Checkpoint, build, library
 from quorate.workers.models._clip import Clip
 from quorate.workers.models._folder import CONFIG, WEIGHTS
+from quorate.workers.models._text_config import text_config
+from quorate.workers.models._towers import TEXT_CONFIG, siglip_sizes
 from quorate.workers.models._transformers import TOKENIZER
 from quorate.workers.tensors import pack
 
@@ -45,6 +47,16 @@ def needs_tanh(backbone: Any) -> bool:
     return bool(backbone.checkpoint.needs_tanh)
 
 
+def needs_transformers(backbone: Any) -> bool:
+    """Whether open_clip builds the text tower with the library transformers."""
+    return bool(backbone.checkpoint.architecture["text_cfg"].get("hf_model_name"))
+
+
+def needs_towers(backbone: Any) -> bool:
+    """Whether a program needs a copy of `_towers` to load the folder that `write` makes."""
+    return needs_transformers(backbone) or bool(siglip_sizes(backbone.checkpoint.architecture["vision_cfg"]))
+
+
 def tag(backbone: Choice) -> tuple[str, str] | None:
     """Model and tag under which open_clip itself downloads this backbone, or None if it is only in files."""
     model, published = backbone.params.get("model"), backbone.params.get("pretrained")
@@ -70,6 +82,9 @@ def write(backbone: Any, folder: Path) -> None:
     (folder / WEIGHTS).write_bytes(pack({name: t.clone() for name, t in model.state_dict().items()}))
     if found.architecture["text_cfg"].get("hf_tokenizer_name"):
         _write_tokenizer(found, folder)
+    if file := text_config(found.architecture, found.weights.parent):
+        (folder / TEXT_CONFIG).parent.mkdir()
+        shutil.copyfile(file, folder / TEXT_CONFIG)
 
 
 def _write_tokenizer(checkpoint: Checkpoint, folder: Path) -> None:

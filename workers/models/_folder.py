@@ -10,7 +10,7 @@ from quorate.infra.files import read_whole
 from quorate.schemas.errors import ConfigError
 from quorate.workers.models._build import Checkpoint
 from quorate.workers.models._model_files import MAX_TOKENIZER_SIZE as MAX_TOKENIZER_SIZE  # noqa: PLC0414
-from quorate.workers.models._weights import HINT
+from quorate.workers.models._weights import HINT, no_text_tower
 
 CONFIG = "open_clip_config.json"
 WEIGHTS = "open_clip_model.safetensors"
@@ -73,6 +73,8 @@ def _read(path: Path) -> _Config:
     except ValidationError as e:
         first = e.errors()[0]
         where = ".".join(str(part) for part in first["loc"])
+        if (where, first["type"]) == ("model_cfg.text_cfg", "missing"):
+            raise no_text_tower(path.parent) from None
         raise ConfigError(f"{path}: {where}{': ' if where else ''}{first['msg'][:200]}", hint=HINT) from None
 
 

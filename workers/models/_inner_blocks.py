@@ -1,6 +1,5 @@
 """Which inner blocks of an image tower give statistics (`model.inner_blocks`), and a backbone that encodes them."""
 
-import re
 from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import cached_property
@@ -12,10 +11,9 @@ from PIL import Image
 from quorate.schemas.base import canonical, digest
 from quorate.workers.models._base import Backbone
 from quorate.workers.models._clip import Clip
+from quorate.workers.models._tower_shape import NOT_INSPECTED, depth_and_width, needs_inspection
+from quorate.workers.models._tower_shape import TIMM_TOWERS as TIMM_TOWERS  # noqa: PLC0414
 from quorate.workers.pixels.image_transform import ImageTransform
-
-TIMM_TOWERS = {"base": (12, 768), "large": (24, 1024), "so400m": (27, 1152), "giantopt": (40, 1536)}
-"""The depth and the width of timm's SigLIP towers, whose configs name neither."""
 
 
 @dataclass(frozen=True)
@@ -37,14 +35,19 @@ def inner_blocks(backbone: Backbone) -> InnerBlocks:
         return InnerBlocks()
     if "multimodal_cfg" in backbone.checkpoint.architecture:  # CoCa's embedding is not the output of its tower
         return InnerBlocks()
-    vision = backbone.checkpoint.architecture["vision_cfg"]
-    depth, width = vision.get("layers", 12), vision.get("width", 768)
-    if name := vision.get("timm_model_name"):
-        size = re.fullmatch(r"vit_([a-z0-9]+)_patch\d+_siglip_\d+", name)
-        depth, width = TIMM_TOWERS.get(size[1] if size else "", (None, 0))
-    if not isinstance(depth, int):  # a ResNet lists its stages
+    shape = depth_and_width(backbone.checkpoint.architecture["vision_cfg"], inspect=backbone.checkpoint.inspects_tower)
+    if shape is None:
         return InnerBlocks()
+    depth, width = shape
     return InnerBlocks(tuple(sorted({max(1, depth * quarters // 4) for quarters in (1, 2, 3)})), width)
+
+
+def why_no_blocks(backbone: Backbone, name: str) -> str:
+    """Why `inner_blocks` has found none. name: what the user calls the backbone."""
+    found = backbone.checkpoint if isinstance(backbone, Clip) else None
+    if found and not found.inspects_tower and needs_inspection(found.architecture["vision_cfg"]):
+        return NOT_INSPECTED
+    return f"{name} is not a vision transformer with known blocks"
 
 
 class WithStatistics(Backbone):

@@ -18,6 +18,7 @@ from torch.nn import functional
 
 from quorate.workers.models._module_copies import replaced, with_forward
 from quorate.workers.models._packed import packed
+from quorate.workers.models._tower_shape import depth_and_width
 
 INSTRUCTIONS = ("AVX2", "AVX512")
 """As torch names them. On other processors, its kernels for int8 are missing or slower than those for fp32."""
@@ -52,10 +53,8 @@ _FLOAT_OUTPUT: tuple[object, ...] = (1.0, 0, torch.float32, "none", [], "")
 
 def obstacle(vision: Mapping[str, Any]) -> str:
     """Why this machine cannot compute an image tower in int8; empty if it can. vision: the tower's config."""
-    timm_name = vision.get("timm_model_name")
-    is_transformer = "_siglip_" in timm_name if timm_name else isinstance(vision.get("layers", 12), int)
-    if not is_transformer:
-        return "int8 is only for the vision transformers of CLIP and SigLIP"
+    if depth_and_width(vision) is None:
+        return "int8 is only for the vision transformers whose blocks all have one shape"
     if torch.backends.cpu.get_cpu_capability() not in INSTRUCTIONS:
         return "int8 needs a processor with AVX2"
     return "" if _has_exact_kernels() else "this build of torch has no working kernels for int8"
@@ -82,13 +81,22 @@ def quantised(tower: nn.Module) -> nn.Module:
         if name.endswith(KEPT_IN_FP32):
             parts[name] = packed(layer)
         elif type(layer) is nn.Linear:
-            product = Product(layer.weight, layer.bias, zero=LOW if name.endswith(AFTER_GELU) else MIDDLE)
+            product = Product(layer.weight, layer.bias, zero=LOW if _follows_gelu(tower, name) else MIDDLE)
             parts[name] = with_forward(layer, nn.Linear, partial(_linear, product))
         elif type(layer) is nn.MultiheadAttention:
             parts[name] = SelfAttention(layer)
         elif type(layer) is nn.GELU:
             parts[name] = with_forward(layer, nn.GELU, _gelu)
     return replaced(tower, parts)
+
+
+def _follows_gelu(tower: nn.Module, name: str) -> bool:
+    """Whether a layer takes the activation's output. A gate or a norm between them, as in EVA, gives both signs."""
+    if not name.endswith(AFTER_GELU):
+        return False
+    mlp, width = tower.get_submodule(name.rpartition(".")[0]), tower.get_submodule(name).in_features
+    widths = [layer.out_features for layer in mlp.children() if isinstance(layer, nn.Linear)]
+    return widths[:-1] == [width] and isinstance(getattr(mlp, "norm", None), nn.Identity | None)
 
 
 def _linear(product: "Product", _: nn.Linear, x: torch.Tensor) -> torch.Tensor:

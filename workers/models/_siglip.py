@@ -7,19 +7,29 @@ transformers leaves defaults out of its files, so those below must be its own.
 import string
 from collections.abc import Sequence
 from pathlib import Path
-from typing import Any, Literal, Self
+from typing import Any, Literal
 
 import torch
-from pydantic import BaseModel, Field, PositiveInt, model_validator
+from pydantic import BaseModel, Field, PositiveInt
 
 from quorate.workers.models._model_files import GEMMA_VOCABULARY as GEMMA_VOCABULARY  # noqa: PLC0414
 from quorate.workers.models._model_files import VOCABULARY as VOCABULARY  # noqa: PLC0414
+from quorate.workers.models._towers import SIGLIP_NAME
 
 CPU_BATCH = 4
 """With towers of this size, larger batches are no faster on a CPU, and padding them takes seconds."""
 
 TIMM_SIZES = {(768, 12): "base", (1024, 16): "large", (1152, 16): "so400m"}
-"""timm's names of image towers, by width and number of heads. The shapes of the weights confirm the other sizes."""
+"""timm's names of image towers, by width and number of heads."""
+
+NAMED_BY_TIMM = {
+    (768, 12, 12, 3072, 16): (224, 256, 384, 512),
+    (768, 12, 12, 3072, 32): (256,),
+    (1024, 16, 24, 4096, 16): (256, 384, 512),
+    (1152, 16, 27, 4304, 14): (224, 378, 384),
+    (1152, 16, 27, 4304, 16): (256, 384, 512),
+}
+"""The sizes of images, by the other sizes of SIGLIP_NAME. Never change it: a tower's name is in its fingerprint."""
 
 NO_PUNCTUATION = str.maketrans("", "", string.punctuation)
 
@@ -58,17 +68,17 @@ class _Vision(_Tower):
     image_size: PositiveInt = 224
     patch_size: PositiveInt = 16
 
-    @model_validator(mode="after")
-    def _known_to_timm(self) -> Self:
-        if (self.hidden_size, self.num_attention_heads) not in TIMM_SIZES:
-            raise ValueError(f"the image tower has none of the sizes {', '.join(TIMM_SIZES.values())}")
-        return self
+    def timm_name(self) -> str:
+        width, heads = self.hidden_size, self.num_attention_heads
+        sizes = (width, heads, self.num_hidden_layers, self.intermediate_size, self.patch_size)
+        if self.image_size in NAMED_BY_TIMM.get(sizes, ()):
+            return f"vit_{TIMM_SIZES[width, heads]}_patch{self.patch_size}_siglip_{self.image_size}"
+        return SIGLIP_NAME.format(*sizes, self.image_size)
 
     def for_open_clip(self) -> dict[str, Any]:
-        size = TIMM_SIZES[self.hidden_size, self.num_attention_heads]
         return {
             "image_size": self.image_size,
-            "timm_model_name": f"vit_{size}_patch{self.patch_size}_siglip_{self.image_size}",
+            "timm_model_name": self.timm_name(),
             "timm_pool": "map",
             "timm_proj": "none",
             "act_kwargs": {"approximate": "tanh"},

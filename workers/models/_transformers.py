@@ -11,7 +11,7 @@ from pydantic import BaseModel, Field, PositiveInt, ValidationError
 from tqdm import tqdm
 
 from quorate.schemas.errors import ConfigError
-from quorate.workers.models import _siglip
+from quorate.workers.models import _folder, _siglip
 from quorate.workers.models._build import Checkpoint, library
 from quorate.workers.models._bundled import MEAN, STD
 from quorate.workers.models._folder import Spread, file_hash
@@ -26,10 +26,13 @@ from quorate.workers.models._model_files import (
     read_json,
 )
 from quorate.workers.models._model_files import TOKENIZER as TOKENIZER  # noqa: PLC0414
-from quorate.workers.models._weights import FOR_OPEN_CLIP
+from quorate.workers.models._weights import FOR_OPEN_CLIP, no_text_tower
 
 ANSWER_S = 30.0
 """How long the hub may take to answer at all."""
+
+IMAGE_KEYS = {"image_size", "img_size", "num_channels", "patch_size", "pretrained_cfg", "num_features"}
+"""The config of an image model of transformers or timm has one of these."""
 
 Parsed = TypeVar("Parsed", bound=BaseModel)
 
@@ -105,11 +108,16 @@ def download(repo: str) -> Path:
     name, _, revision = repo.partition("@")
     if cached := cached_folder(name, revision or None):
         return cached
-    if not constants.HF_HUB_OFFLINE:
-        HfApi().model_info(name, timeout=ANSWER_S)  # the download itself would wait for ever behind a silent firewall
+    listed: set[str] = set()
+    if not constants.HF_HUB_OFFLINE:  # the download itself would wait for ever behind a silent firewall
+        listed = {file.rfilename for file in HfApi().model_info(name, timeout=ANSWER_S).siblings or ()}
     # Only snapshots: a mirror may give single files another revision, which would hide the cached weights.
     folder = Path(snapshot_download(name, revision=revision or None, allow_patterns=[CONFIG], tqdm_class=_HiddenBar))
-    _kind(read_json(folder / CONFIG), Path(name))  # before gigabytes are downloaded
+    config = read_json(folder / CONFIG)
+    if _folder.CONFIG in listed and "model_type" not in config:
+        hint = f"run `hf download {name} --local-dir DIR`, and use {{name: open_clip, params: {{weights: DIR}}}}"
+        raise ConfigError(f"{name} is in the format of open_clip, which Quorate reads only from a folder", hint=hint)
+    _kind(config, Path(name))  # before gigabytes are downloaded
     for weights in WEIGHTS:
         bar = _HiddenBar if (folder / weights).exists() else None
         snapshot_download(name, revision=folder.name, allow_patterns=file_patterns(weights), tqdm_class=bar)
@@ -138,6 +146,9 @@ def _kind(config: dict[str, Any], folder: Path) -> str:
             f"weights {folder}: NaFlex models, which take images of any shape, are not supported",
             hint="use a SigLIP 2 with a fixed resolution, such as google/siglip2-base-patch16-224",
         )
+    has_texts = config.get("model_type") in ("clip", "siglip") or any("text" in k or "vocab" in k for k in config)
+    if config.keys() & IMAGE_KEYS and not has_texts:
+        raise no_text_tower(folder)
     return _parse(_Kind, config, folder).model_type
 
 

@@ -30,6 +30,9 @@ SCALE = "logit_scale"
 TABLE, ROWS, TOKENS = (f"token_embedding.{part}" for part in ("weight", "rows", "tokens"))
 """The token table; some of its rows, and the tokens that they belong to."""
 
+FILTER_DIMENSIONS = 4
+"""Of the weights of a convolution, with which an image tower begins."""
+
 OF_TRANSFORMERS = ("text_model.", "vision_model.")
 FOR_TRANSFORMERS = "made for Hugging Face's transformers, and useless without their config.json"
 FOR_OPEN_CLIP = "take the open_clip_* files of the same model, or its tag: model.backbone.params.pretrained"
@@ -43,6 +46,14 @@ TEXTS = (
     (r"", "a text", DOWNLOAD_AGAIN),
 )
 """Texts that were saved instead of weights: how they begin, what they are, and the cure."""
+
+
+def no_text_tower(weights: Path) -> ConfigError:
+    """The error for a model that encodes only images."""
+    return ConfigError(
+        f"weights {weights}: this model has no text tower, which Quorate needs to encode the names of the classes",
+        hint="use a CLIP or SigLIP with both towers, such as google/siglip-base-patch16-224",
+    )
 
 
 def inspect(weights: Path) -> None:
@@ -135,6 +146,9 @@ def _only_clip(weights: Path, found: Any) -> Tensors:
     if isinstance(found, Mapping) and isinstance(found.get("state_dict"), Mapping):
         found = found["state_dict"]
     tensors = dict(_tensors(found))
+    has_filters = any(tensor.dim() == FILTER_DIMENSIONS for tensor in tensors.values())
+    if has_filters and not any(re.search(f"text|token_embedding|word_embedding|{SCALE}", name) for name in tensors):
+        raise no_text_tower(weights)
     if any(name.startswith(OF_TRANSFORMERS) for name in tensors):
         raise ConfigError(f"weights {weights}: {FOR_TRANSFORMERS}", hint="name the folder that holds both")
     prefixes = [name.removesuffix(SCALE) for name in tensors if f".{name}".endswith(f".{SCALE}")]

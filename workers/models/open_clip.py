@@ -26,6 +26,7 @@ from quorate.workers.models._bundled import MEAN, STD
 from quorate.workers.models._clip import Clip
 from quorate.workers.models._fit import FitParameter, with_fit
 from quorate.workers.models._siglip import CPU_BATCH
+from quorate.workers.models._tower_shape import needs_inspection
 from quorate.workers.models._unavailable import WeightsUnavailable
 from quorate.workers.models._weights import HINT, one_line
 
@@ -35,6 +36,7 @@ DOWNLOAD_HINT = (
     "check the connection, bring a copy that `quorate weights` has made, or use a local file or folder: "
     "model.backbone.params.weights"
 )
+GATED_HINT = "accept the model's terms on its page of the hub, and sign in with `hf auth login`"
 
 PREPROCESS = {
     "mode": "RGB", "mean": MEAN, "std": STD, "interpolation": "bicubic", "resize_mode": "shortest", "fill_color": 0,
@@ -66,6 +68,8 @@ class OpenClip(Clip):
         NAME@REVISION. A folder that transformers has saved goes into `weights`. fit: `model.fit` sets it.
         reduced_decoding: decode a large JPEG at a half, a quarter or an eighth of its size, which is several times as
         fast and changes its feature slightly. `quorate init` sets it.
+        inspect_tower: try out whether an image tower of timm, such as BiomedCLIP's, allows inner blocks and int8. A new
+        simulation sets it where it matters. With `sites`, set it yourself once all have release 0.17 or newer.
         """
 
         model: str | None = None
@@ -76,6 +80,7 @@ class OpenClip(Clip):
         repo: str | None = None
         fit: FitParameter = None
         reduced_decoding: bool = Field(default=False, exclude_if=operator.not_)
+        inspect_tower: bool | None = Field(default=None, exclude_if=lambda inspect: inspect is None)
 
         @model_validator(mode="after")
         def _some_source(self) -> Self:
@@ -126,8 +131,18 @@ class OpenClip(Clip):
         preprocess = with_fit({"size": size} | PREPROCESS | found.preprocess, self.params.fit)
         batch = CPU_BATCH if isinstance(size, int) and size >= FULL_SIZE else found.cpu_batch
         found = replace(found, preprocess=preprocess, precision=self._precision, cpu_batch=batch)
-        asked = self.params.precision
-        return replace(found, prefers_bf16=asked in BY_MACHINE, prefers_int8=asked == "int8")
+        asked, inspects = self.params.precision, bool(self.params.inspect_tower)
+        return replace(found, prefers_bf16=asked in BY_MACHINE, prefers_int8=asked == "int8", inspects_tower=inspects)
+
+    def needs_inspection(self) -> bool:
+        """Whether `inspect_tower` matters, as far as this machine's files tell. Downloads nothing."""
+        model = self.params.model or ""
+        try:
+            if model and not model.startswith(LOCAL):
+                return needs_inspection(_architecture(model)["vision_cfg"])
+            return not self.params.repo and needs_inspection(self._locate().architecture["vision_cfg"])
+        except (ConfigError, OSError):  # the first use of the weights reports it
+            return False
 
     def _locate(self) -> Checkpoint:
         model, where = self.params.model or "", self.params.weights
@@ -281,6 +296,8 @@ def _download(name: str, tag: str, published: dict[str, Any]) -> Path:
 
 
 def _download_repo(repo: str) -> Path:
+    from huggingface_hub.errors import GatedRepoError  # noqa: PLC0415
+
     try:
         with _one_line_about_retries(repo, "the Hugging Face hub"):
             return _transformers.download(repo)
@@ -288,7 +305,8 @@ def _download_repo(repo: str) -> Path:
         raise
     except Exception as e:  # as in `_download`
         message = f"cannot download {repo} from the Hugging Face hub: {shorten(one_line(_first_cause(e)), 240)}"
-        raise WeightsUnavailable.of_download(repo, message, DOWNLOAD_HINT) from e
+        hint = GATED_HINT if isinstance(e, GatedRepoError) else DOWNLOAD_HINT
+        raise WeightsUnavailable.of_download(repo, message, hint) from e
 
 
 def _first_cause(error: BaseException) -> BaseException:
