@@ -28,7 +28,7 @@ PICTURES = 3
 TEXTS = ("a drawing", "a photograph")
 """What a model that was trained on captions chooses from."""
 
-COPIED = ("decoding", "encoder")
+COPIED = ("decoding", "encoder", "towers")
 """The modules that load.py imports from its folder."""
 
 

@@ -11,6 +11,7 @@ from quorate.orchestrator.use.adapting.adaptation import Adapted
 from quorate.orchestrator.use.open_model import site_weights
 from quorate.schemas.adaptation import Adaptation
 from quorate.schemas.adapter import AdapterFacts
+from quorate.workers.models import _export
 
 FILES = (
     ("`load.py`", "loads CLIP, attaches the adapter, prints the most likely classes"),
@@ -40,11 +41,13 @@ def write(adapted: Adapted, to: Path) -> None:
     parent = adapted.parent
     lineage = _lineage.recorded(str(parent.file.absolute()), run_folder.checked_adapter(parent.file).facts)
     with site_weights(parent.wanted), bundle.new_export(adapted.model, to, lineage) as folder:
-        card = "\n\n".join(_card(adapted.model.adapter.facts)) + "\n"
+        backbone = adapted.model.classifier.features.backbone
+        commands = model_card.commands(needs_transformers=_export.needs_transformers(backbone))
+        card = "\n\n".join(_card(adapted.model.adapter.facts, commands)) + "\n"
         (folder / "README.md").write_text(card, encoding="utf-8")
 
 
-def _card(facts: AdapterFacts) -> Iterator[str]:
+def _card(facts: AdapterFacts, commands: str) -> Iterator[str]:
     step = facts.adaptations[-1]
     yield "---\nlibrary_name: open_clip\npipeline_tag: image-classification\ntags: [clip, federated-learning]\n---"
     yield f"# {facts.run}, adapted"
@@ -56,7 +59,7 @@ def _card(facts: AdapterFacts) -> Iterator[str]:
         yield f"It holds the personal model of the owner `{facts.client}`, which no privacy of the run covers."
     steps = [(code(s.parent), f"`{s.parent_sha256}`", f"{s.images:,}") for s in facts.adaptations]
     yield table(("original model", "SHA-256 of its tensors", "labelled images"), steps)
-    yield from ("## Use", model_card.commands(), table(("file", "content"), FILES), model_card.TRUST_THE_PROGRAM)
+    yield from ("## Use", commands, table(("file", "content"), FILES), model_card.TRUST_THE_PROGRAM)
     yield from ("## Classes", *_classes(facts, step))
     yield from ("## Accuracy", *_accuracy(step))
     yield from ("## Limits of this model", "\n".join(f"- {limit}" for limit in LIMITS))

@@ -33,7 +33,7 @@ from quorate.workers.data.backbone_input import min_side
 from quorate.workers.inference import adapter_file, onnx_model
 from quorate.workers.inference.adapter_file import Adapter
 from quorate.workers.inference.classifier import Classifier, attached
-from quorate.workers.models import _block_statistics, _export
+from quorate.workers.models import _block_statistics, _export, _towers
 from quorate.workers.models._fit import RESIZE_MODES, fit_of
 from quorate.workers.standard_settings import standard_settings
 from quorate.workers.tensors import size
@@ -186,6 +186,7 @@ def _export_opened(opened: Opened, to: Path, *, onnx: bool, single_output: bool)
             model.module.cached, difference, fit_of(_export.preprocessing(model.features.backbone)),
             is_for_visitors=wanted.group == VISITORS and not adapter.facts.group,
             onnx_flags=() if single_output else model._flags.names,
+            needs_transformers=_export.needs_transformers(model.features.backbone),
         )  # fmt: skip
         (part / "README.md").write_text(model_card.write(card), encoding="utf-8")
     return "\n".join(filter(None, [card.personal_note, *_card_privacy.exact_figures(first(events, StartedEvent))]))
@@ -239,7 +240,12 @@ def _write(folder: Path, adapter: Adapter, model: Classifier, arguments: str, li
         (folder / "flags.pt2").write_bytes(model._flags_program())
     (folder / run_folder.ADAPTER).write_bytes(adapter_file.serialise(facts, adapter.tensors))
     (folder / "config.json").write_text(json.dumps(config, indent=2, ensure_ascii=False) + "\n", encoding="utf-8")
-    (folder / "load.py").write_text(_program(model, arguments), encoding="utf-8")
+    program = _program(model, arguments)
+    if _export.needs_towers(model.features.backbone) and not _export.tag(adapter.facts.backbone):
+        shutil.copyfile(_towers.__file__, folder / "towers.py")
+        program = program.replace("from decoding", "import towers\nfrom decoding")
+        program = program.replace("open_clip.create_model", "towers.create_model")
+    (folder / "load.py").write_text(program, encoding="utf-8")
     shutil.copyfile(_block_statistics.__file__, folder / "encoder.py")
     decoding_copy.write(folder, min_side(model.features.backbone))
 

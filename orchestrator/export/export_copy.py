@@ -13,7 +13,7 @@ from quorate.workers.inference import onnx_model
 CARD, ONNX = "README.md", "model.onnx"
 PARTS = (
     *(CARD, "load.py", "config.json", run_folder.ADAPTER, "adapter.pt2", "flags.pt2", "encoder.py"),
-    *("decoding", "backbone", "visitors", "clients"),
+    *("towers.py", "decoding", "backbone", "visitors", "clients"),
 )
 """What an export may hold. Other files in its folder are the user's, and must not be passed on with it."""
 ONNX_PARTS = (ONNX, f"{ONNX}.data")

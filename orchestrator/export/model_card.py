@@ -85,7 +85,7 @@ class CardData:
     is_cached: whether the method learns from features and does not change the image tower.
     onnx_difference: between onnxruntime and torch, if the export has an ONNX model. fit: the one in force.
     is_for_visitors: whether this is the head on the embedding of a run with inner blocks.
-    onnx_flags: the further outputs of the ONNX model.
+    onnx_flags: the further outputs of the ONNX model. needs_transformers: for the text tower.
     """
 
     facts: AdapterFacts
@@ -100,6 +100,7 @@ class CardData:
     fit: Fit | None = None
     is_for_visitors: bool = False
     onnx_flags: Sequence[str] = ()
+    needs_transformers: bool = False
 
     @property
     def site(self) -> str:
@@ -160,9 +161,10 @@ def _head(card: CardData, clients: int) -> list[str]:
     ]
 
 
-def commands(usage: str = "") -> str:
+def commands(usage: str = "", *, needs_transformers: bool = False) -> str:
     """The block that installs the libraries and classifies images."""
-    requirements = " ".join(f"{name}=={version(name).partition('+')[0]}" for name in LIBRARIES)  # without `+cpu`
+    libraries = (*LIBRARIES, "transformers") if needs_transformers else LIBRARIES
+    requirements = " ".join(f"{name}=={version(name).partition('+')[0]}" for name in libraries)  # without `+cpu`
     return f"```sh\npip install {requirements}\npython load.py IMAGE_OR_FOLDER...{usage}\n```"
 
 
@@ -196,7 +198,7 @@ def _use(card: CardData, *, has_held_out: bool) -> list[str]:
     return [
         "## Use",
         *for_whom(card.facts, is_for_visitors=card.is_for_visitors, has_held_out=has_held_out),
-        commands(usage),
+        commands(usage, needs_transformers=card.needs_transformers),
         table(("file", "content"), rows),
         *([FITS[card.fit]] if card.fit else []),
         *([REDUCED] if card.facts.backbone.params.get("reduced_decoding") else []),
