@@ -6,6 +6,7 @@
 #   torch-cpu.txt  the CPU builds of the same torch and torchvision; with hashes if their index can be reached
 #   dev.txt    the other extras but `local`, tests and linters
 #   lowest.txt the lowest versions that pyproject.toml allows, for `make test-lowest`
+# It leaves torch-cuda12.txt alone, because no later torch has that build.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 opt=(--universal --python-version 3.11 --generate-hashes --no-emit-index-url --no-emit-find-links --no-annotate --no-header --quiet)

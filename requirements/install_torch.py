@@ -5,13 +5,15 @@
 PIP is `uv pip` or a command that runs pip for this Python. CHOICE is one of these (docs/install.md):
 
     cuda    torch.txt: the package index's build, which on Linux brings the GPU libraries
+    cuda12  torch-cuda12.txt: an earlier torch with its GPU libraries, for older drivers and cards
     cpu     torch-cpu.txt
-    auto    cuda if there is an NVIDIA driver, if it is installed already, or if cpu fails; otherwise cpu
+    auto    cuda if it can use the NVIDIA GPU, if it is installed already, or if cpu fails; otherwise cpu
     a URL   the pinned versions from that index; they stay if they are there and the variable LAST_TORCH is that URL
 """
 
 import ctypes
 import os
+import platform
 import re
 import subprocess
 import sys
@@ -19,11 +21,28 @@ import tempfile
 import textwrap
 import threading
 import urllib.request
+from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import dataclass, field
 from importlib import metadata
 from pathlib import Path
 
 CUDA, CPU = Path(__file__).with_name("torch.txt"), Path(__file__).with_name("torch-cpu.txt")
+CUDA12 = Path(__file__).with_name("torch-cuda12.txt")
 TORCH = ("torch", "torchvision")
+
+OLDEST_CARD = (7, 5)
+"""The lowest compute capability for which torch.txt has kernels. See PYTORCH_RELEASES_CODE_CC in torch.cuda."""
+
+CUDA12_CARDS = range(5, 10)
+"""The major compute capabilities for which torch-cuda12.txt has kernels on x86-64."""
+
+CAPABILITY_MAJOR, CAPABILITY_MINOR = 75, 76
+"""Attributes of a device, in cuda.h."""
+
+DRIVER_S = 30.0
+"""How long the driver may take to list its cards. A broken one can hang."""
+
 ANSWER_S = 5.0
 """How long `auto` waits for the first answer of the index. An installer's timeout applies to each address."""
 
@@ -36,6 +55,47 @@ IMPATIENT = {
 
 class NotInstalled(Exception):
     """A build could not be installed. The message says why."""
+
+
+@dataclass
+class Driver:
+    """NVIDIA's driver: the newest CUDA that it runs, and the compute capability of each card, as far as it tells."""
+
+    cuda: tuple[int, int] | None = None
+    cards: list[tuple[int, int]] = field(default_factory=list)
+
+    def is_before(self, major: int) -> bool:
+        """Whether it is too old for this version of CUDA. The minor version does not matter."""
+        return self.cuda is not None and self.cuda[0] < major
+
+    def has_only_old_cards(self) -> bool:
+        """Whether torch.txt has kernels for none of the cards."""
+        return max(self.cards, default=OLDEST_CARD) < OLDEST_CARD
+
+    def problem(self) -> str:
+        """Why torch.txt can use no GPU here; empty if nothing speaks against it."""
+        if self.has_only_old_cards():
+            return f"the card has compute capability {dotted(max(self.cards))}, and it needs {dotted(OLDEST_CARD)}"
+        if self.cuda and self.is_before(13):
+            return f"the driver is for CUDA {dotted(self.cuda)}, and it needs CUDA 13"
+        return ""
+
+    def cure(self) -> str:
+        """What to do about the problem."""
+        has_kernels = not self.cards or any(major in CUDA12_CARDS for major, _ in self.cards)
+        fits_cuda12 = has_kernels and platform.machine() == "x86_64"
+        if fits_cuda12 and not self.is_before(12):
+            return "to use it, run `make install TORCH_BUILD=cuda12`"
+        if not self.has_only_old_cards():
+            return "to use it, install driver 580 or newer, and run `make install-cuda`"
+        if fits_cuda12:
+            return "to use it, install a driver from 525 to 580, and run `make install TORCH_BUILD=cuda12`"
+        return "no other build can either, so Quorate will use the CPU"
+
+
+def dotted(version: tuple[int, int]) -> str:
+    """A version as people write it."""
+    return ".".join(map(str, version))
 
 
 def pins(file: Path) -> dict[str, str]:
@@ -51,13 +111,49 @@ def installed(name: str) -> str:
         return ""
 
 
-def has_driver() -> bool:
-    """Whether NVIDIA's driver is here. Its library has this name on Linux, in WSL and on Arm."""
+def gpu_libraries() -> list[str]:
+    """The installed packages that a CUDA build brings, for any version of CUDA."""
+    names = {(found.name or "").replace("_", "-") for found in metadata.distributions()}
+    pinned = pins(CUDA).keys() - TORCH
+    return sorted(name for name in names if name in pinned or re.fullmatch(r"nvidia-.*-cu1\d", name))
+
+
+def ends_within(seconds: float, work: Callable[[], None]) -> bool:
+    """Do some work, and return False if it takes too long."""
+    thread = threading.Thread(target=work, daemon=True)
+    thread.start()
+    thread.join(seconds)
+    return not thread.is_alive()
+
+
+def find_driver() -> Driver | None:
+    """NVIDIA's driver, if it is here. Its library has this name on Linux, in WSL and on Arm."""
     try:
-        ctypes.CDLL("libcuda.so.1")
+        library = ctypes.CDLL("libcuda.so.1")
     except OSError:
-        return False
-    return True
+        return None
+    driver = Driver()
+
+    def number(function: str, *arguments: int) -> int:
+        answer = ctypes.c_int()
+        if getattr(library, function)(ctypes.pointer(answer), *arguments):
+            raise OSError(function)
+        return answer.value
+
+    def capability(card: int) -> tuple[int, int]:
+        device = number("cuDeviceGet", card)
+        major, minor = (number("cuDeviceGetAttribute", part, device) for part in (CAPABILITY_MAJOR, CAPABILITY_MINOR))
+        return major, minor
+
+    def ask() -> None:
+        with suppress(OSError, AttributeError):  # a cluster's login node has the library, but no card
+            if version := number("cuDriverGetVersion"):
+                driver.cuda = (version // 1000, version % 1000 // 10)
+            library.cuInit(0)
+            driver.cards = [capability(card) for card in range(number("cuDeviceGetCount"))]
+
+    ends_within(DRIVER_S, ask)
+    return driver
 
 
 def index_of(file: Path) -> str:
@@ -75,10 +171,7 @@ def connection_error(index: str) -> str:
         except Exception as e:
             errors.append(f"{index}: {getattr(e, 'reason', e)}")
 
-    thread = threading.Thread(target=ask, daemon=True)
-    thread.start()
-    thread.join(ANSWER_S)
-    if thread.is_alive():
+    if not ends_within(ANSWER_S, ask):
         raise NotInstalled(f"{index} did not answer in {ANSWER_S:g} s")
     return "".join(errors)
 
@@ -110,6 +203,8 @@ def remove(pip: list[str], names: list[str]) -> None:
 
 def install_cuda(pip: list[str], replaces: str) -> None:
     """Install torch.txt. replaces: a part of the version of those builds that must not stay."""
+    if "+cu12" in installed("torch"):  # the libraries of CUDA 12 and 13 have files of the same names
+        remove(pip, [*gpu_libraries(), *TORCH])
     size = ": 5 GB with its GPU libraries, a few minutes" if sys.platform == "linux" and not installed("triton") else ""
     print(f"taking the package index's build{size}", flush=True)
     # To an installer, 2.0+cpu satisfies ==2.0.
@@ -119,14 +214,24 @@ def install_cuda(pip: list[str], replaces: str) -> None:
 
 def install_other(pip: list[str], file: Path, *options: str, is_trial: bool = False) -> None:
     """Install from the index that the file names. After a trial, a build that cannot be imported is removed again."""
-    run(pip, "install", "--no-deps", *options, "-r", str(file), index=index_of(file), is_trial=is_trial)
+    run(pip, "install", *options, "-r", str(file), index=index_of(file), is_trial=is_trial)
     test = [sys.executable, "-c", f"import {', '.join(TORCH)}"]
     if (done := subprocess.run(test, capture_output=True, text=True, check=False)).returncode:
         if is_trial:  # a chosen build stays, because it may only lack libraries that the user can add
             remove(pip, list(TORCH))
         raise NotInstalled(f"it cannot be imported: {summary(done.stderr) or f'status {done.returncode}'}")
     if installed("torch").endswith("+cpu"):
-        remove(pip, [name for name in pins(CUDA) if name not in TORCH])
+        remove(pip, gpu_libraries())
+
+
+def install_cuda12(pip: list[str]) -> None:
+    """Install torch-cuda12.txt with its GPU libraries. The pins of base.txt satisfy its other needs, so they stay."""
+    print("taking the build for CUDA 12: several GB with its GPU libraries, a few minutes", flush=True)
+    if any(name.endswith("-cu13") for name in gpu_libraries()):
+        # These have files of the same names as the new ones. They go only when the index has delivered torch.
+        run(pip, "install", "--no-deps", "-r", str(CUDA12), index=index_of(CUDA12))
+        remove(pip, gpu_libraries())
+    install_other(pip, CUDA12)
 
 
 def install_from_index(pip: list[str], index: str) -> None:
@@ -134,7 +239,8 @@ def install_from_index(pip: list[str], index: str) -> None:
     with tempfile.TemporaryDirectory() as folder:
         file = Path(folder, "torch.txt")  # in a file, the index also replaces pip's extra indexes
         file.write_text(f"--index-url {index}\n" + "".join(f"{name}=={pins(CUDA)[name]}\n" for name in TORCH))
-        install_other(pip, file, *([] if os.environ.get("LAST_TORCH") == index else ["--force-reinstall"]))
+        force = [] if os.environ.get("LAST_TORCH") == index else ["--force-reinstall"]
+        install_other(pip, file, "--no-deps", *force)
 
 
 def try_cpu(pip: list[str]) -> bool:
@@ -143,33 +249,50 @@ def try_cpu(pip: list[str]) -> bool:
     try:
         if any(installed(name) != version for name, version in pins(CPU).items()):
             cause = connection_error(index_of(CPU))  # the installer still tries: it may know a proxy or a certificate
-        install_other(pip, CPU, is_trial=True)
+        install_other(pip, CPU, "--no-deps", is_trial=True)
     except NotInstalled as e:
         print(f"falling back to the CUDA build, because the CPU build is not available: {cause or e}", flush=True)
         return False
-    print("took the CPU build, because there is no NVIDIA driver; for a GPU, set TORCH_BUILD=cuda")
     return True
+
+
+def install_for_gpu(pip: list[str], is_chosen: bool) -> None:
+    """Install torch.txt if it was chosen or is of use, and otherwise the CPU build. First warn of an older GPU."""
+    driver, present = find_driver(), installed("torch")
+    problem = driver.problem() if driver else ""
+    if problem and not is_chosen and present == pins(CUDA12)["torch"]:
+        install_cuda12(pip)
+        return
+    if driver and problem:
+        print(f"torch's CUDA build cannot use this GPU: {problem}; {driver.cure()}", flush=True)
+    has_gpu_build = present and not present.endswith("+cpu")
+    if is_chosen or (driver and not problem) or has_gpu_build or not try_cpu(pip):
+        install_cuda(pip, replaces="+" if is_chosen else "+cpu")
+    elif driver:
+        print("took the CPU build")
+    else:
+        print("took the CPU build, because there is no NVIDIA driver; for a GPU, set TORCH_BUILD=cuda")
 
 
 def install(choice: str, pip: list[str]) -> None:
     """Install the chosen build. Only `auto` falls back."""
-    if choice not in ("auto", "cpu", "cuda"):
+    if choice not in ("auto", "cpu", "cuda", "cuda12"):
         install_from_index(pip, choice)
-    elif choice == "cuda" or sys.platform != "linux":  # elsewhere torch.txt has no GPU libraries
+    elif sys.platform != "linux":  # elsewhere torch.txt has no GPU libraries
         install_cuda(pip, replaces="+")
     elif choice == "cpu":
-        install_other(pip, CPU)
+        install_other(pip, CPU, "--no-deps")
+    elif choice == "cuda12":
+        install_cuda12(pip)
     else:
-        has_gpu_build = installed("torch") and not installed("torch").endswith("+cpu")
-        if has_driver() or has_gpu_build or not try_cpu(pip):
-            install_cuda(pip, replaces="+cpu")
+        install_for_gpu(pip, is_chosen=choice == "cuda")
 
 
 def main(choice: str, *pip: str) -> int:
     """Install, and return the exit status."""
-    if not re.fullmatch(r"auto|cpu|cuda|.*[/:].*", choice):
+    if not re.fullmatch(r"auto|cpu|cuda|cuda12|.*[/:].*", choice):
         print(
-            f"unknown build of torch '{choice}': TORCH_BUILD is auto, cpu or cuda, and TORCH_INDEX a URL",
+            f"unknown build of torch '{choice}': TORCH_BUILD is auto, cpu, cuda or cuda12, and TORCH_INDEX a URL",
             file=sys.stderr,
         )
         return 2

@@ -9,12 +9,12 @@ RUN python -m venv --without-pip /opt/venv
 COPY requirements/base.txt requirements/
 RUN --mount=type=cache,target=/root/.cache/pip \
     pip --python /opt/venv install --no-compile --no-deps --require-hashes -r requirements/base.txt
-# TORCH_BUILD is auto, cpu or cuda (docs/containers.md). A build sees no GPU, so auto takes the CPU build if it can.
+# TORCH_BUILD is auto, cpu, cuda or cuda12 (docs/containers.md). A build sees no GPU, so auto prefers the CPU build.
 # TORCH_REQUIREMENTS overrides it: a requirements file in this folder, which may have its own --index-url. Hashes are
 # checked if it has any.
 ARG TORCH_BUILD=auto
 ARG TORCH_REQUIREMENTS=
-COPY requirements/install_torch.py requirements/torch.txt requirements/torch-cpu.txt requirements/
+COPY requirements/install_torch.py requirements/torch.txt requirements/torch-cpu.txt requirements/torch-cuda12.txt requirements/
 COPY ${TORCH_REQUIREMENTS:-requirements/torch.txt} requirements/chosen.txt
 RUN --mount=type=cache,target=/root/.cache/pip \
     if [ -n "$TORCH_REQUIREMENTS" ]; then pip --python /opt/venv install --no-compile --no-deps -r requirements/chosen.txt; \

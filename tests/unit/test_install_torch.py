@@ -12,6 +12,7 @@ import threading
 import venv
 import zipfile
 from collections.abc import Iterator
+from contextlib import contextmanager
 from functools import partial
 from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
 from importlib import metadata
@@ -22,20 +23,24 @@ import yaml
 from packaging.requirements import Requirement
 
 from requirements import install_torch
+from tests.support import forked_pip
 
 ROOT = Path(__file__).parents[2]
 PIP, UV, MAKE = importlib.util.find_spec("pip"), shutil.which("uv"), shutil.which("make") or "make"
-CUDA = {"torch": "2.0", "torchvision": "1.0", "triton": "3.0"}
+CUDA = {"torch": "2.0", "torchvision": "1.0", "triton": "3.0", "nvidia-cudnn-cu13": "9.0"}
 CPU = {"torch": "2.0+cpu", "torchvision": "1.0+cpu"}
+CUDA12 = {"torch": "1.9+cu126", "torchvision": "0.9+cu126", "nvidia-cudnn-cu12": "8.0"}
 FALLS_BACK = "falling back to the CUDA build, because the CPU build is not available: "
 
 
-def publish(index: Path, name: str, version: str, source: str = "") -> str:
+def publish(index: Path, name: str, version: str, source: str = "", needs: tuple[str, ...] = ()) -> str:
     """Put a wheel into the folder of an index. Returns its pin."""
-    wheel, info = index / name / f"{name}-{version}-py3-none-any.whl", f"{name}-{version}.dist-info"
+    stem = f"{name.replace('-', '_')}-{version}"
+    wheel, info = index / name / f"{stem}-py3-none-any.whl", f"{stem}.dist-info"
+    requires = "".join(f"Requires-Dist: {need}\n" for need in needs)
     files = {
-        f"{name}.py": source,
-        f"{info}/METADATA": f"Metadata-Version: 2.1\nName: {name}\nVersion: {version}\n",
+        f"{name.partition('-')[0]}.py": source,  # like the real ones, NVIDIA's packages share a file
+        f"{info}/METADATA": f"Metadata-Version: 2.1\nName: {name}\nVersion: {version}\n{requires}",
         f"{info}/WHEEL": "Wheel-Version: 1.0\nRoot-Is-Purelib: true\nTag: py3-none-any\n",
     }
     files[f"{info}/RECORD"] = "".join(f"{file},,\n" for file in (*files, f"{info}/RECORD"))
@@ -52,7 +57,7 @@ class Machine:
     def __init__(self, folder: Path, url: str, uv: str) -> None:
         self.folder, self.url, self.uv = folder, url, uv
         (folder / "requirements").mkdir()
-        for name in ("Makefile", "requirements/install_torch.py"):
+        for name in ("Makefile", "requirements/install_torch.py", "requirements/venv.sh"):
             shutil.copy(ROOT / name, folder / name)
         for name in ("pyproject.toml", "requirements/base.txt", "requirements/dev.txt"):
             (folder / name).touch()
@@ -62,10 +67,22 @@ class Machine:
         self.set_cpu_index(f"{url}/cpu")
         venv.create(folder / ".venv", symlinks=True)
         (self.packages,) = folder.glob(".venv/lib/*/site-packages")
-        (self.packages / "keep").touch()  # pip removes a folder in which it leaves no file
-        if PIP and PIP.origin:
-            (self.packages / "pip").symlink_to(Path(PIP.origin).parent)
+        shutil.copy(forked_pip.__file__, self.packages / "pip.py")
         (folder / "libcuda.so.1").touch()  # it cannot be loaded, and hides a real one
+
+    @contextmanager
+    def serving_pip(self) -> Iterator[None]:
+        (self.folder / "tools").mkdir()
+        if PIP and PIP.origin:
+            (self.folder / "tools/pip").symlink_to(Path(PIP.origin).parent)
+        command = [self.folder / ".venv/bin/python", shutil.copy(forked_pip.__file__, self.folder / "tools")]
+        env = {"HOME": str(self.folder)}
+        with subprocess.Popen(command, cwd=self.folder, env=env, stdout=subprocess.PIPE) as server:
+            try:
+                assert server.stdout and server.stdout.readline()
+                yield
+            finally:
+                server.kill()
 
     def set_cpu_index(self, url: str) -> None:
         pins = "".join(f"{name}=={version}\n" for name, version in CPU.items())
@@ -88,7 +105,7 @@ class Machine:
 
     def make(self, *words: str, status: int = 0) -> str:
         """Run make, which here installs nothing but torch."""
-        return self.run(MAKE, "INSTALL=true", "PYTHON=unused", f"UV={self.uv}", *words, status=status)
+        return self.run(MAKE, "INSTALL=true", "VENV_PYTHON=unused", f"UV={self.uv}", *words, status=status)
 
     def build_image(self, build: str = "auto", status: int = 0) -> str:
         """Run the Dockerfile's command for torch, with this venv in the place of the image's."""
@@ -107,7 +124,9 @@ def machine(tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[Machine]
         pytest.skip("only Linux has two builds")
     with ThreadingHTTPServer(("127.0.0.1", 0), partial(SimpleHTTPRequestHandler, directory=str(tmp_path))) as server:
         threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
-        yield Machine(tmp_path, f"http://127.0.0.1:{server.server_port}", request.param)
+        machine = Machine(tmp_path, f"http://127.0.0.1:{server.server_port}", request.param)
+        with machine.serving_pip():
+            yield machine
         server.shutdown()
 
 
@@ -168,8 +187,35 @@ def test_a_build_that_cannot_be_imported_stays_only_if_it_was_chosen(machine: Ma
     assert "cannot be imported" in machine.make("install") and machine.installed() == CUDA
 
 
+@pytest.mark.slow
+def test_the_build_for_cuda_12_replaces_the_gpu_libraries_and_stays(machine: Machine) -> None:
+    index, pins = machine.folder / "cu126", "".join(f"{name}=={CUDA12[name]}\n" for name in install_torch.TORCH)
+    (machine.folder / "requirements/torch-cuda12.txt").write_text(f"--index-url {machine.url}/cu126\n{pins}")
+    publish(machine.folder / "pypi", "sympy", "1.0")
+    shutil.unpack_archive(next(machine.folder.glob("pypi/sympy/*")), machine.packages, "zip")
+    base = machine.installed()
+    machine.make("install-cuda")
+    machine.make("install", "TORCH_BUILD=cuda12", status=2)  # the index is empty
+    assert machine.installed() == base | CUDA
+
+    for pin in (CUDA12 | {"sympy": "2.0"}).items():
+        publish(index, *pin)
+    publish(index, "torch", CUDA12["torch"], "import nvidia", needs=("nvidia-cudnn-cu12==8.0", "sympy"))
+    machine.make("install", "TORCH_BUILD=cuda12")
+    shutil.rmtree(index)
+    assert "[2/3]" in machine.make("--always-make", "setup") and machine.installed() == base | CUDA12
+    machine.make("install-cuda")
+    assert machine.installed() == base | CUDA and (machine.packages / "nvidia.py").exists()
+
+
 def test_an_unknown_build_is_refused(machine: Machine) -> None:
-    assert "unknown build of torch 'gpu': TORCH_BUILD is auto, cpu or cuda" in machine.build_image("gpu", status=2)
+    said = machine.build_image("gpu", status=2)
+    assert "unknown build of torch 'gpu': TORCH_BUILD is auto, cpu, cuda or cuda12" in said
+
+
+def test_the_image_gets_the_pins_of_every_build() -> None:
+    (copied,) = re.findall("COPY requirements/install_torch.py .*", (ROOT / "infra/deploy/Dockerfile").read_text())
+    assert all(file.name in copied for file in ROOT.glob("requirements/torch*.txt"))
 
 
 def test_an_index_that_never_answers_is_given_up(port: socket.socket, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -189,7 +235,7 @@ def test_base_has_all_that_torch_needs_but_the_gpu_libraries() -> None:
     needs = [Requirement(line) for name in install_torch.TORCH for line in metadata.requires(name) or ()]
     names = {need.name for need in needs if not need.marker or need.marker.evaluate({"extra": ""})}
     base, cuda = install_torch.pins(ROOT / "requirements/base.txt"), install_torch.pins(install_torch.CUDA)
-    assert names - set(cuda) <= set(base)
+    assert names - set(cuda) - set(install_torch.gpu_libraries()) <= set(base)
     assert all(re.match("torch|triton|nvidia-|cuda-", name) for name in cuda)
 
 

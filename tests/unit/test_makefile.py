@@ -1,5 +1,6 @@
 """What the targets of the Makefile would install. test_install_torch.py runs them."""
 
+import os
 import subprocess
 from pathlib import Path
 
@@ -9,8 +10,8 @@ ROOT = Path(__file__).parents[2]
 
 
 def commands(venv: Path, *words: str) -> str:
-    dry_run = ["make", "--dry-run", f"VENV={venv}", "TORCH_INDEX=", "TORCH_BUILD=", *words]
-    return subprocess.check_output(dry_run, cwd=ROOT, text=True)
+    dry_run = ["make", "--dry-run", f"VENV={venv}", "PYTHON=unused", *words]
+    return subprocess.check_output(dry_run, cwd=ROOT, env={"PATH": os.environ["PATH"]}, text=True)
 
 
 @pytest.mark.parametrize("target", ["demo", "servers", "check", "test", "test-slow", "test-stack", "test-faults"])
@@ -26,6 +27,7 @@ def test_only_developers_get_their_tools(target: str, tmp_path: Path) -> None:
         ("install-cpu", "cpu"),
         ("install-cuda TORCH_INDEX=file:cpu", "cuda"),
         ("demo TORCH_BUILD=cuda", "cuda"),
+        ("install TORCH_BUILD=cuda12", "cuda12"),
         ("demo TORCH_INDEX=file:cpu", "file:cpu"),
     ],
 )
