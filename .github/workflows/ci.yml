@@ -15,12 +15,12 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        python: ["3.11", "3.13"]
+        python: ["3.11", "3.14"]
         target: [check, test, test-slow, test-published, test-lowest, test-stack, test-faults, test-compose]
         exclude:  # one version is enough for these
-          - {python: "3.13", target: test-lowest}
-          - {python: "3.13", target: test-faults}
-          - {python: "3.13", target: test-compose}
+          - {python: "3.14", target: test-lowest}
+          - {python: "3.14", target: test-faults}
+          - {python: "3.14", target: test-compose}
     env: {CI: "true", TORCH_BUILD: cuda}  # the build whose hashes are pinned
     steps:
       - uses: actions/checkout@v7
@@ -34,6 +34,28 @@ jobs:
       - uses: actions/upload-artifact@v7  # the time of each test
         if: always()
         with: {name: "${{ matrix.target }}-${{ matrix.python }}", path: test-results, if-no-files-found: ignore}
+
+  readme:  # the README's two commands, with nothing installed for them
+    if: github.event_name != 'schedule'
+    name: make demo, make test (${{ matrix.os }}, ${{ matrix.python }})
+    runs-on: ${{ matrix.os }}
+    timeout-minutes: 40
+    strategy:
+      fail-fast: false
+      matrix:
+        os: [ubuntu-latest, macos-latest]
+        python: ["3.14"]
+        include:
+          - {os: macos-latest, python: "3.11"}
+          - {os: ubuntu-latest, python: "3.12"}
+          - {os: ubuntu-latest, python: "3.13"}
+    env: {CI: "", TORCH_BUILD: cuda}  # as for a user, a test is skipped if its server is missing
+    steps:
+      - uses: actions/checkout@v7
+      - uses: actions/setup-python@v7
+        with: {python-version: "${{ matrix.python }}"}
+      - run: make demo
+      - run: make test
 
   exhaustive:  # all points and cases of which the jobs above take a sample
     if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
