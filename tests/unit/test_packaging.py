@@ -99,7 +99,8 @@ def test_python_starts_quietly_after_an_editable_checkout_was_moved(wheel: zipfi
 
 
 PROJECT = """
-import site, sys
+import gc, site, sys
+gc.disable()  # collections would slow the imports down
 site.addsitedir(sys.argv[1])  # reads .pth files, as for an environment
 import schemas, infra
 from quorate.orchestrator.experiment import shipped
@@ -109,20 +110,6 @@ from quorate.workers import method
 assert (schemas.OWNER, infra.OWNER) == ("me", "me") and Method is method.Method
 assert app.__file__.startswith(sys.argv[1])
 """
-
-
-def test_a_project_with_packages_of_the_same_names_works_beside_the_wheel(
-    wheel: zipfile.ZipFile, tmp_path: Path
-) -> None:
-    wheel.extractall(tmp_path / "site")
-    for name in ("schemas", "infra"):
-        (tmp_path / name).mkdir()
-        (tmp_path / name / "__init__.py").write_text("OWNER = 'me'")
-    (tmp_path / "main.py").write_text(PROJECT)
-    words = [sys.executable, "main.py", str(tmp_path / "site")]
-    here = {**os.environ, "PYTHONPATH": str(tmp_path / "site")}  # before this checkout, which the environment has too
-    subprocess.run(words, cwd=tmp_path, env=here, check=True)
-
 
 NEW_USER = """
 import sys, quorate
@@ -150,10 +137,15 @@ result.export("exported")
 """
 
 
-def test_the_wheel_leads_from_images_to_the_same_result_by_commands_and_in_python(
+def test_commands_and_python_give_the_same_result_from_the_wheel_beside_packages_of_the_same_names(
     wheel: zipfile.ZipFile, tmp_path: Path
 ) -> None:
     wheel.extractall(tmp_path / "site")
+    for name in ("schemas", "infra"):
+        (tmp_path / name).mkdir()
+        (tmp_path / name / "__init__.py").write_text("OWNER = 'me'")
+    (tmp_path / "main.py").write_text(PROJECT + NEW_USER)  # one process, because each would import torch
+    # The wheel comes before this checkout, which the environment has too.
     env = {**os.environ, "PYTHONPATH": str(tmp_path / "site"), "QUORATE_CACHE": str(tmp_path / "cache")}
-    subprocess.run([sys.executable, "-c", NEW_USER, str(tmp_path / "site")], cwd=tmp_path, env=env, check=True)
+    subprocess.run([sys.executable, "main.py", str(tmp_path / "site")], cwd=tmp_path, env=env, check=True)
     assert (tmp_path / "images.html").exists() and (tmp_path / "exported/load.py").exists()
