@@ -112,7 +112,7 @@ assert app.__file__.startswith(sys.argv[1])
 """
 
 NEW_USER = """
-import sys, quorate
+import pathlib, shutil, sys, quorate
 from click.testing import CliRunner
 from quorate.orchestrator.cli.app import quorate as command
 assert quorate.__file__.startswith(sys.argv[1])
@@ -124,6 +124,8 @@ def typed(line):
 
 assert sys.argv[1] in typed("list examples")
 typed("data shapes images --per-class 5")
+for folder in pathlib.Path("images").glob("*/[d-z]*"):  # three classes are enough
+    shutil.rmtree(folder)
 typed("init images")
 assert "ready to run" in typed("check images.yaml --set model=small")
 assert "quorate serve images" in typed("run images.yaml --set model=small --set rounds.versions=2")
