@@ -230,6 +230,10 @@ class Experiment(Frozen):
             model = with_default(model, "prompts", stored.model.prompts)
             model = with_default(model, "inner_blocks", stored.model.inner_blocks)
             model = model.model_copy(update={"classes": model.classes or stored.model.classes})
+        is_newly_inspected = "inspect_tower" in model.backbone.params.keys() - stored.model.backbone.params.keys()
+        if self.data and is_newly_inspected:  # the loader adds the key to simulations, but a run keeps its features
+            params = {key: value for key, value in model.backbone.params.items() if key != "inspect_tower"}
+            model = model.model_copy(update={"backbone": Choice(name=model.backbone.name, params=params)})
         if self.privacy:
             evaluate = with_default(evaluate, "per_class", stored.evaluate.per_class)
         rounds = with_default(self.rounds, "floor", FLOOR) if stored.rounds.floor == FLOOR else self.rounds

@@ -21,6 +21,7 @@ from quorate.workers.class_names import (
 )
 from quorate.workers.method import Method
 from quorate.workers.models._base import Backbone
+from quorate.workers.models._inner_blocks import why_no_blocks
 from quorate.workers.setting import Setting
 
 __all__ = ["REAL_CLIP", "ClassCheck", "CutPrompt", "check_classes", "cut_prompts"]
@@ -58,7 +59,7 @@ def check_classes(setting: Setting, method: Method, backbone: Backbone) -> Class
     hopeless = {setting.classes[i] for group in same for i in group}
     warnings = tuple(_warnings(setting, backbone, [name for name in setting.classes if name not in hopeless]))
     if setting.experiment.model.inner_blocks and method.traits.inner_blocks and not setting.statistics:
-        reason = f"{_clip(setting)} is not a vision transformer with known blocks"
+        reason = why_no_blocks(backbone, _clip(setting))
         warnings += (f"model.inner_blocks has no effect, because {reason}: the run uses its embedding",)
     if not same:
         return ClassCheck(None, warnings)

@@ -53,6 +53,7 @@ def _unknown_keys(experiment: Experiment, version: str) -> list[str]:
         ("evaluate.error_rate", experiment.evaluate.error_rate, (0, 9)),
         ("precision: int8", params.get("precision") == "int8", (0, 11)),
         ("reduced_decoding", "reduced_decoding" in params, (0, 11)),
+        ("inspect_tower", "inspect_tower" in params, (0, 17)),
     )
     return [key for key, is_set, since in needs if is_set and known < since]
 

@@ -33,7 +33,7 @@ from quorate.workers.pipeline import Transform
 GPU_TASKS = 4
 """How many tasks the clients of a round are divided into if they train on GPUs: several GPUs can then share them."""
 
-WRITTEN_BY_INIT = {"precision": ("auto", "int8"), "reduced_decoding": (True,)}
+WRITTEN_BY_INIT = {"precision": ("auto", "int8"), "reduced_decoding": (True,), "inspect_tower": (True,)}
 """Parameters of a published backbone. They are dropped if a change names another backbone, which may lack them."""
 
 
@@ -68,7 +68,7 @@ def parse_experiment(document: Document, folder: Path) -> Experiment:
         return plugins.absolute_paths(plugin, params, folder)
 
     start = Path.cwd() if "start_from" in changed else folder
-    experiment = _with_private_counts(_with_start(with_params(experiment, parsed), start))
+    experiment = _with_private_counts(_with_inspection(_with_start(with_params(experiment, parsed), start)))
     return _with_shared_tasks(_following_plugins(following_unit(experiment), changed))
 
 
@@ -134,6 +134,23 @@ def _with_fit_of(earlier: AdapterFacts, model: Model) -> Model:
     if not earlier.fit or model.backbone.params.get("fit") or model.backbone.name != earlier.backbone.name:
         return model
     return model.model_copy(update={"fit": earlier.fit, "backbone": with_fit(model.backbone, earlier.fit)})
+
+
+def _with_inspection(experiment: Experiment) -> Experiment:
+    """The experiment with the backbone's `inspect_tower`, if its inner blocks or int8 need that.
+
+    Sites before release 0.17 refuse the key, so a run with sites only inherits it from the model that it starts from.
+    """
+    model, params = experiment.model, experiment.model.backbone.params
+    is_wanted = model.inner_blocks or params.get("precision") == "int8"
+    if model.backbone.name != "open_clip" or "inspect_tower" in params or not is_wanted:
+        return experiment
+    earlier = starting_model.read(experiment.start_from).facts.backbone.params if experiment.start_from else {}
+    is_needed = experiment.data and plugins.load(FAMILIES["backbone"], model.backbone).needs_inspection()
+    if not (is_needed or earlier.get("inspect_tower")):
+        return experiment
+    backbone = Choice(name=model.backbone.name, params={**params, "inspect_tower": True})
+    return experiment.model_copy(update={"model": model.model_copy(update={"backbone": backbone})})
 
 
 def _with_private_counts(experiment: Experiment) -> Experiment:

@@ -14,7 +14,7 @@ from quorate.workers.plugins import load
 FOLDER, RECORD = "backbone", "backbone/fingerprints"
 """The record has no ending, because every JSON or text file in the folder may belong to the tokenizer."""
 LARGEST = 1024
-KEPT_PARAMS = ("precision", "fit", "reduced_decoding")
+KEPT_PARAMS = ("precision", "fit", "reduced_decoding", "inspect_tower")
 """The parameters of a backbone that say how it is used, and not where its weights are."""
 
 
