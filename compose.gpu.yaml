@@ -10,7 +10,7 @@ services:
       dockerfile: infra/deploy/Dockerfile
       args:
         PYTHON_IMAGE: ${PYTHON_IMAGE:-python:3.11-slim-bookworm}
-        TORCH_BUILD: cuda
+        TORCH_BUILD: ${GPU_TORCH_BUILD:-cuda}
         TORCH_REQUIREMENTS: ${TORCH_REQUIREMENTS:-}
     deploy:
       replicas: 1

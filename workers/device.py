@@ -24,6 +24,9 @@ CPU = torch.device("cpu")
 DRIVERS = {"12": 525, "13": 580}
 """The oldest NVIDIA driver for each major version of CUDA (NVIDIA: "Minor Version Compatibility")."""
 
+OLDER = "`make install TORCH_BUILD=cuda12` (for an image, see docs/containers.md)"
+"""How to get the torch for drivers and cards that CUDA 13 does not support."""
+
 
 @dataclass(frozen=True)
 class DeviceProblem:
@@ -152,10 +155,10 @@ def _needs_cuda_build() -> bool:
 
 def _without_cuda(message: str) -> str:
     if "compiled" in message:
-        return "this torch was built without CUDA; run `make install-cuda`, or build the image with TORCH_BUILD=cuda"
+        return f"this torch was built without CUDA; run `make install-cuda`, or for an older GPU or driver {OLDER}"
     if "driver" in message and "too old" in message:
-        oldest = DRIVERS.get(str(torch.version.cuda).partition(".")[0])
-        return "the driver is too old" + (f" ({oldest} or newer is needed)" if oldest else "")
+        oldest = DRIVERS.get(_cuda_release())
+        return "the driver is too old" + (f" ({oldest} or newer is needed)" if oldest else "") + _cure_if_too_old()
     return message.partition("\n")[0]
 
 
@@ -165,7 +168,19 @@ def _explained(error: RuntimeError) -> DeviceProblem:
         return DeviceProblem(f"it fails a test: {message}")
     major, minor = torch.cuda.get_device_capability()
     oldest = min((a for a in torch.cuda.get_arch_list() if re.fullmatch(r"sm_\d+", a)), key=lambda a: int(a[3:]))
-    return DeviceProblem(f"the card is too old (sm_{major}{minor}; {oldest} or newer is needed)", broken=False)
+    if 10 * major + minor > int(oldest[3:]):
+        why = f"this torch does not know the card (sm_{major}{minor}); update the driver, and run `make install-cuda`"
+    else:
+        why = f"the card is too old (sm_{major}{minor}; {oldest} or newer is needed){_cure_if_too_old()}"
+    return DeviceProblem(why, broken=False)
+
+
+def _cuda_release() -> str:
+    return str(torch.version.cuda).partition(".")[0]
+
+
+def _cure_if_too_old() -> str:
+    return f"; try {OLDER}" if _cuda_release() == "13" else ""
 
 
 if __name__ == "__main__":

@@ -243,7 +243,7 @@ def test_base_has_all_that_torch_needs_but_the_gpu_libraries() -> None:
 def test_only_services_with_a_gpu_build_the_cuda_image_and_it_has_its_own_tag(file: Path) -> None:
     for service in yaml.safe_load(file.read_text())["services"].values():
         if service.get("deploy", {}).get("resources", {}).get("reservations", {}).get("devices"):
-            assert service["build"]["args"]["TORCH_BUILD"] == "cuda"
+            assert service["build"]["args"]["TORCH_BUILD"] == "${GPU_TORCH_BUILD:-cuda}"
             assert service["image"] == "${GPU_IMAGE:-${QUORATE_IMAGE:-quorate:local}-cuda}"
         elif "build" in service:
             assert service["build"]["args"]["TORCH_BUILD"] == "${TORCH_BUILD:-auto}"

@@ -179,7 +179,24 @@ def test_the_reason_of_a_gpu_that_is_not_used_is_in_plain_words(monkeypatch: pyt
     monkeypatch.setattr(torch.cuda, "is_available", lambda: False)
     monkeypatch.setattr(torch.cuda, "init", init)
     monkeypatch.setattr(torch.version, "cuda", "13.2")
-    assert device.cuda_gpus() == (1, "the driver is too old (580 or newer is needed)")
+    assert device.cuda_gpus() == (1, f"the driver is too old (580 or newer is needed); try {device.OLDER}")
+
+
+@pytest.mark.parametrize(
+    ("cuda", "kernels", "card", "cures"),
+    [
+        ("13.2", "sm_75", (7, 0), ["cuda12"]),
+        ("12.6", "sm_50", (12, 0), ["install-cuda"]),
+        ("12.6", "sm_50", (3, 7), []),
+    ],
+)
+def test_a_card_without_kernels_gets_the_cure_that_fits(cuda, kernels, card, cures, monkeypatch):
+    monkeypatch.setattr(torch.version, "cuda", cuda)
+    monkeypatch.setattr(torch.cuda, "get_arch_list", lambda: [kernels, "sm_90"])
+    monkeypatch.setattr(torch.cuda, "get_device_capability", lambda: card)
+    problem = device._explained(RuntimeError("CUDA error: no kernel image is available"))
+    assert [cure for cure in ("cuda12", "install-cuda") if cure in problem.why] == cures
+    assert not problem.broken
 
 
 @pytest.mark.parametrize(
