@@ -6,7 +6,7 @@ import sysconfig
 from collections.abc import Iterator
 
 import pytest
-from hypothesis import HealthCheck, settings
+from hypothesis import HealthCheck, given, settings, strategies
 
 from quorate.infra import telemetry
 from tests.stack.browser import browser
@@ -30,9 +30,15 @@ settings.register_profile("untimed", deadline=None, suppress_health_check=[Healt
 settings.load_profile("untimed")
 
 
+@given(strategies.none())
+def _register_random(_: None) -> None:
+    """Hypothesis looks for references to its generator at its first test. On Python 3.14, `gc.freeze` hides them."""
+
+
 @pytest.hookimpl(wrapper=True)
 def pytest_collection() -> Iterator[None]:
     """Keep the garbage collector from scanning the imported libraries again and again."""
+    _register_random()
     gc.disable()
     try:
         return (yield)
