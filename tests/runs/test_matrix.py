@@ -76,6 +76,7 @@ def refusal(images: Path, cell: Cell) -> str:
     return ""
 
 
+@cache
 def pairs(cell: Cell) -> set[tuple[tuple[int, str], tuple[int, str]]]:
     return set(combinations(enumerate(cell), 2))
 
@@ -101,9 +102,11 @@ def test_every_cell_is_allowed_or_refused_in_one_sentence_and_most_are_allowed(i
     assert len(refused) / len(found) <= 0.4, reasons.most_common()
 
 
-def test_every_pair_that_is_allowed_runs(images: Path, tmp_path: Path) -> None:
+@pytest.mark.sample(1)
+@pytest.mark.parametrize("third", range(3))
+def test_every_pair_that_is_allowed_runs(images: Path, tmp_path: Path, third: int) -> None:
     allowed = [cell for cell in cells() if not refusal(images, cell)]
-    chosen = allowed if WHOLE else list(selection(allowed))
+    chosen = (allowed if WHOLE else list(selection(allowed)))[third::3]
     for n, cell in enumerate(chosen):
         report = run(experiment(images, cell), tmp_path / str(n)).report
         assert (report.status, report.version) == ("finished", 0 if cell[0] == "zero_shot" else 2), cell

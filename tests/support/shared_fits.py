@@ -1,31 +1,39 @@
-"""A plugin of pytest with which sweeps fit each owner's own model once. The fits are a quarter of a small run.
+"""A plugin of pytest with which the tests of a file fit each owner's own model once. That is a quarter of a small run.
 
-The model depends only on its inputs, so other inputs still show. tests/runs/test_sigkill.py compares real fits.
+The model depends only on its inputs, so other inputs still show.
 """
 
+import sys
+from collections.abc import Iterator
 from typing import Any
 
 import pytest
 
-FILES = ("test_examples.py", "test_simulated_gpu.py")
-"""Their tests are no sweeps, but also repeat a run on the same images."""
+REAL_FITS = ("test_embedded.py", "test_inside_a_program.py", "test_standard_settings.py", "test_three_questions.py")
+"""These files test the fits themselves, or that they give the same bits again. So do tests with other processes."""
 
-_by_file: dict[str, dict[object, Any]] = {}
+
+@pytest.fixture(scope="module")
+def _fitted() -> dict[object, Any]:
+    return {}
 
 
 @pytest.fixture(autouse=True)
-def _shared_fits(request: pytest.FixtureRequest) -> None:
-    if "sweep" not in request.fixturenames and request.path.name not in FILES:
+def _shared_fits(request: pytest.FixtureRequest, _fitted: dict[object, Any]) -> Iterator[None]:
+    if request.path.name in REAL_FITS or "torch" not in sys.modules:
+        yield
         return
     from quorate.workers.execution import alone  # only here, because it imports torch
 
-    fit, fitted = alone.fit_alone, _by_file.setdefault(request.path.name, {})
+    fit = alone.fit_alone
 
     def fit_once(train: Any, val: Any, zero_shot: Any, **options: Any) -> Any:
         tensors = (train.x, train.y, val.x, val.y, zero_shot)
         key = (*((t.device, t.shape, t.numpy(force=True).tobytes()) for t in tensors), *options.items())
-        if key not in fitted:
-            fitted[key] = fit(train, val, zero_shot, **options)
-        return fitted[key]
+        if key not in _fitted:
+            _fitted[key] = fit(train, val, zero_shot, **options)
+        return _fitted[key]
 
-    request.getfixturevalue("monkeypatch").setattr(alone, "fit_alone", fit_once)
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(alone, "fit_alone", fit_once)
+        yield
