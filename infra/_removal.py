@@ -5,10 +5,12 @@ from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 
+from quorate.infra.file_status import is_dir
+
 
 def is_folder(path: Path) -> bool:
     """Whether this is a folder itself, and not a link to one."""
-    return path.is_dir() and not path.is_symlink()
+    return is_dir(path) and not path.is_symlink()
 
 
 def files_in(path: Path) -> Iterator[Path]:

@@ -15,6 +15,7 @@ from urllib.parse import quote, unquote, urlsplit
 from pydantic import SecretStr
 
 from quorate.infra import presigned
+from quorate.infra.file_status import is_file
 from quorate.infra.files import move_once, open_regular, os_errors, write_whole
 from quorate.schemas.base import digest
 from quorate.schemas.errors import BlobCorrupt, BlobError, BlobExists, BlobMissing, GrantRefused
@@ -129,7 +130,7 @@ class FileBlobs:
     def keys(self, prefix: str) -> Iterator[str]:
         """As BlobStore."""
         folder = Path(self._path(prefix.rpartition("/")[0])) if "/" in prefix else self.root
-        names = (p.relative_to(self.root).as_posix() for p in folder.rglob("*") if p.is_file())
+        names = (p.relative_to(self.root).as_posix() for p in folder.rglob("*") if is_file(p))
         yield from sorted(n for n in names if n.startswith(prefix) and not Path(n).name.startswith("."))
 
     def _path(self, key: str) -> str:

@@ -11,6 +11,7 @@ from collections.abc import Mapping
 from dataclasses import asdict, dataclass, field, replace
 from pathlib import Path
 
+from quorate.infra.file_status import exists
 from quorate.infra.files import write_whole
 from quorate.infra.local.free_ports import free_ports, is_free
 from quorate.infra.settings import PREFIX, Settings, read
@@ -59,7 +60,7 @@ class SiteAccess:
 def site_access(folder: Path) -> SiteAccess:
     """What `<folder>/access.json` holds, or a new one. Raises ConfigError if another program uses a port of it."""
     path = folder / FILE
-    if path.exists():
+    if exists(path):
         access = SiteAccess(**json.loads(path.read_text(encoding="utf-8")))
     else:
         redis_port, s3_port = free_ports(2)
@@ -76,7 +77,7 @@ def site_access(folder: Path) -> SiteAccess:
 
 def is_public(folder: Path) -> bool:
     """Whether the stack of this folder has been started with a public address."""
-    return (folder / FILE).exists() and bool(json.loads((folder / FILE).read_text(encoding="utf-8")).get("public"))
+    return exists(folder / FILE) and bool(json.loads((folder / FILE).read_text(encoding="utf-8")).get("public"))
 
 
 def load_coordinator_settings() -> None:
@@ -101,7 +102,7 @@ def write_environment(path: Path, env: Mapping[str, str]) -> None:
 def keyed_settings() -> Settings | None:
     """The settings if they name keys; otherwise those of a `quorate up` with keys in this folder; otherwise None."""
     settings = read()
-    if not settings.keys and (UP_FOLDER / "env").exists():
+    if not settings.keys and exists(UP_FOLDER / "env"):
         env = read_environment(UP_FOLDER / "env")
         settings = Settings(**{name.removeprefix(PREFIX).lower(): value for name, value in env.items()})  # type: ignore[arg-type]
     return settings if settings.keys else None

@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import IO, Literal, Protocol
 
 from quorate.infra.file_locks import locked
+from quorate.infra.file_status import exists
 from quorate.infra.files import NO_WAIT, open_regular, store_errors, write_whole
 
 Answer = Literal["mine", "missing", "taken"]
@@ -125,7 +126,7 @@ class FileState:
 
     def flagged(self, run: str, name: str) -> bool:
         """As StateStore."""
-        return self._path(f"{run}@{name}").exists()
+        return exists(self._path(f"{run}@{name}"))
 
     def forget(self, run: str) -> None:
         """As StateStore."""

@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Literal, Protocol
 
 from quorate.infra.clock import Clock
+from quorate.infra.file_status import exists
 from quorate.infra.files import NO_WAIT, lines, store_errors, write_whole
 from quorate.schemas.errors import StoreError
 
@@ -143,7 +144,7 @@ class FileStream:
             path = self._path(run)
             with store_errors(path):
                 self.root.mkdir(parents=True, exist_ok=True)
-                complete = [s for s in (lines(path, LONGEST) if path.exists() else ()) if s.endswith(b"\n")]
+                complete = [s for s in (lines(path, LONGEST) if exists(path) else ()) if s.endswith(b"\n")]
             entries = [_entry(line, path, number) for number, line in enumerate(complete, start=1)]
             with store_errors(f"stream of {run}"):
                 self._open(run)

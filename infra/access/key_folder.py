@@ -24,6 +24,7 @@ from quorate.infra.access.keyring import (
 from quorate.infra.access.permissions import user_name
 from quorate.infra.access.signatures import POOL, WorkerKey, describe, new_private_key, public_key
 from quorate.infra.file_locks import locked
+from quorate.infra.file_status import exists
 from quorate.infra.files import write_whole
 from quorate.infra.site_access import write_environment
 from quorate.infra.sites.address import PublicAddress, public_address
@@ -43,7 +44,7 @@ class KeyFolder:
 
     def file_of(self, member: str) -> Path:
         """The file that the workers of a member need."""
-        if self.invitation_of(member).exists():
+        if exists(self.invitation_of(member)):
             return self.invitation_of(member)
         return self.path / "pool/key" if member == POOL else self.path / "sites" / f"{member}.env"
 
@@ -59,7 +60,7 @@ class KeyFolder:
         """Make the keys of the loop and of the pool. Returns False, and changes nothing, if there are keys."""
         self.path.mkdir(mode=0o700, parents=True, exist_ok=True)
         with self._locked():
-            if (self.path / FILE).exists():
+            if exists(self.path / FILE):
                 read_keyring(self.path)
                 return False
             self._issue(Keyring(members={}, stream_keys=(_new_stream_key(),)), {POOL: Member()})

@@ -11,6 +11,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from quorate.infra.blobs import BlobStore
+from quorate.infra.file_status import exists
 from quorate.infra.local.child_process import Child
 from quorate.infra.local.local_servers import INSTALL, start_s3, weed
 from quorate.schemas.errors import ConfigError
@@ -21,7 +22,7 @@ LARGEST = 5 * 2**30
 
 def runs_on_minio(folder: Path) -> bool:
     """Whether the objects of this stack are in MinIO."""
-    return (folder / "minio").exists() and not (folder / "s3").exists()
+    return exists(folder / "minio") and not exists(folder / "s3")
 
 
 def move_to_seaweedfs(

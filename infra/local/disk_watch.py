@@ -11,6 +11,7 @@ from pathlib import Path
 from urllib.parse import urlsplit
 
 from quorate.infra.disk_space import LEAST_SHARE, room_if_full
+from quorate.infra.file_status import exists
 from quorate.infra.local.local_servers import S3, start_s3
 from quorate.infra.server_readiness import Notify
 from quorate.schemas.errors import StoreError
@@ -49,7 +50,7 @@ class DiskWatch:
         return False
 
     def _restart_seaweedfs(self) -> None:
-        while (self.folder / "s3").exists() and not self.stopped.is_set():
+        while exists(self.folder / "s3") and not self.stopped.is_set():
             try:
                 return self._restart()
             except (StoreError, OSError):

@@ -22,6 +22,7 @@ from types import MappingProxyType
 
 import urllib3
 
+from quorate.infra.file_status import exists
 from quorate.infra.files import write_whole
 from quorate.infra.local.child_process import Child, start, wait_for
 from quorate.infra.local.free_ports import free_port, free_ports
@@ -157,9 +158,9 @@ Started = tuple[int, Child, str]
 
 
 def _uses_minio(folder: Path, *, public: bool) -> bool:
-    if (folder / "s3").exists():
+    if exists(folder / "s3"):
         return False
-    if (folder / "minio").exists():
+    if exists(folder / "minio"):
         return True
     return minio() is not None and not (public and weed())
 
@@ -178,7 +179,7 @@ def _start_minio(folder: Path, port: int, access_key: str, secret: str, fds: Seq
 def _start_weed(folder: Path, port: int | None, identities: str, fds: Sequence[int], notify: Notify) -> Started:
     """Start `weed server`. `weed mini` would add an admin server without a password, which listens on all addresses."""
     program, data, config = weed(), folder / "s3", folder / "s3.json"
-    if program is None and data.exists():
+    if program is None and exists(data):
         raise ConfigError(f"the data in {data} need SeaweedFS (weed)", hint="install it, or remove that folder")
     if program is None:
         raise ConfigError("no S3 on this machine", hint=INSTALL.format("SeaweedFS"))

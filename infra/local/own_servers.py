@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from quorate.infra.disk_space import room_if_full
+from quorate.infra.file_status import exists
 from quorate.infra.local.local_servers import WEED_FILE
 from quorate.infra.local.weed_volumes import BUCKET, RunningWeed, erase_deleted
 from quorate.infra.settings import Settings
@@ -38,11 +39,11 @@ class OwnServers:
 
     def moved_objects(self, prefix: str) -> Path | None:
         """Where `--move-store` has left the originals of the objects with this prefix; None without a move."""
-        return self.folder / "minio" / BUCKET / prefix if (self.folder / "s3").exists() else None
+        return self.folder / "minio" / BUCKET / prefix if exists(self.folder / "s3") else None
 
     def erase(self, *, has_writers: bool, now: float) -> None:
         """Erase all that has been deleted. The arguments are those of `erase_deleted`. Raises StoreError, OSError."""
-        is_seaweedfs, minio = (self.folder / "s3").exists(), self.folder / "minio/.minio.sys"
+        is_seaweedfs, minio = exists(self.folder / "s3"), self.folder / "minio/.minio.sys"
         for name in ("tmp", "multipart") if is_seaweedfs else ("tmp/.trash",):  # a running MinIO needs the others
             _empty(minio / name)
         _empty(minio / "tmp-old")
@@ -58,7 +59,7 @@ class OwnServers:
 
     def _weed(self) -> RunningWeed:
         file = self.folder / WEED_FILE
-        if not file.exists():
+        if not exists(file):
             raise StoreError("the `quorate up` that runs is of an earlier release, and must be started again")
         return RunningWeed.model_validate_json(file.read_bytes())
 

@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import BinaryIO
 
 from quorate.infra.bus import LONGEST_S
+from quorate.infra.file_status import exists
 from quorate.infra.local.weed_shell import Shell, weed_shell
 from quorate.infra.server_readiness import Notify, ignore
 from quorate.schemas.base import Frozen
@@ -74,7 +75,7 @@ def repair_volumes(data: Path, notify: Notify = ignore) -> None:
     _finish_compactions(data)
     sizes = {volume: volume.stat().st_size for volume in sorted(data.glob(f"{BUCKET}_*.dat"))}
     for volume in sizes:
-        if volume.with_suffix(".idx").exists() and not volume.with_suffix(".cpc").exists():
+        if exists(volume.with_suffix(".idx")) and not exists(volume.with_suffix(".cpc")):
             _cut_unanswered_write(volume)
     lost = {volume.name: size - volume.stat().st_size for volume, size in sizes.items()}
     if cuts := ", ".join(f"{count:,} bytes from {name}" for name, count in lost.items() if count):
@@ -84,14 +85,14 @@ def repair_volumes(data: Path, notify: Notify = ignore) -> None:
 def _finish_compactions(data: Path) -> None:
     """Before 4.34, SeaweedFS would read a new volume by its old index. Later ones leave a `.cpc`, and repair that."""
     for index in data.glob("*.cpx"):
-        if index.with_suffix(".cpc").exists():
+        if exists(index.with_suffix(".cpc")):
             continue
-        if index.with_suffix(".cpd").exists() or _index_fits(index.with_suffix(".dat")):
+        if exists(index.with_suffix(".cpd")) or _index_fits(index.with_suffix(".dat")):
             index.unlink()
         else:
             index.replace(index.with_suffix(".idx"))
     for copy in data.glob("*.cpd"):
-        if not copy.with_suffix(".cpc").exists():
+        if not exists(copy.with_suffix(".cpc")):
             copy.unlink()
 
 
@@ -149,7 +150,7 @@ def _mark_orphans(shell: Shell, volumes: set[int], now: float, safe: float) -> b
 
 def _compact(shell: Shell, number: int, file: Path) -> None:
     """The shell does not tell if it has left a volume out, but the volume counts its compactions."""
-    needed = 2 if file.with_suffix(".cpd").exists() else 1  # one that is under way has copied unmarked chunks
+    needed = 2 if exists(file.with_suffix(".cpd")) else 1  # one that is under way has copied unmarked chunks
     before = _compactions(file)
     for _ in _attempts():
         shell(f"volume.vacuum -garbageThreshold=0 -volumeId={number}")

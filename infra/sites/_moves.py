@@ -10,6 +10,7 @@ from pydantic import TypeAdapter, ValidationError
 
 from quorate.infra.access.keyring import FILE as KEYRING
 from quorate.infra.access.keyring import Member, read_keyring
+from quorate.infra.file_status import exists
 from quorate.infra.files import read_whole, write_whole
 from quorate.infra.sites.address import PublicAddress, public_address
 from quorate.schemas.base import digest
@@ -47,7 +48,7 @@ def move_warning(keys: Path) -> str:
 
 
 def _members(keys: Path) -> dict[str, Member]:
-    return dict(read_keyring(keys).members) if (keys / KEYRING).exists() else {}
+    return dict(read_keyring(keys).members) if exists(keys / KEYRING) else {}
 
 
 def _id(site: Member) -> str:

@@ -12,6 +12,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.asymmetric.types import PrivateKeyTypes
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
+from quorate.infra.file_status import exists
 from quorate.infra.files import read_whole, write_whole
 from quorate.infra.sites._expiry import RENEW, end_of, validity
 from quorate.schemas.errors import ConfigError
@@ -24,7 +25,7 @@ PEM = serialization.Encoding.PEM
 
 def private_certificate(ca_file: Path, host: str) -> tuple[bytes, str]:
     """A new certificate for a host with its key, and the certificate of its CA, as PEM. The first call makes the CA."""
-    if not ca_file.exists():
+    if not exists(ca_file):
         write_whole(ca_file, _new_ca())
     try:
         stored = read_whole(ca_file, MAX_BYTES)

@@ -8,6 +8,7 @@ from pydantic import AfterValidator, Field, ValidationError
 
 from quorate.infra.access.keyring import Role
 from quorate.infra.access.signatures import WorkerKey
+from quorate.infra.file_status import is_file
 from quorate.infra.files import write_whole
 from quorate.infra.formats.yaml_files import read_mapping
 from quorate.infra.settings import Endpoint, redis_url
@@ -64,7 +65,7 @@ def join_command(site: str, role: Role) -> str:
 
 def read_invitation(path: Path) -> Invitation:
     """The invitation in a file. Raises ConfigError, which shows nothing of the content."""
-    if not path.is_file():
+    if not is_file(path):
         raise ConfigError(f"there is no file {path}", hint="name the invitation first: quorate join INVITATION IMAGES")
     try:
         return Invitation.model_validate(read_mapping(path))

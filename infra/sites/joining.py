@@ -17,6 +17,7 @@ from quorate.infra import presigned, proxy, tls
 from quorate.infra.access.keyring import Key
 from quorate.infra.access.signatures import WorkerKey, new_private_key, public_key
 from quorate.infra.access.worker_stores import Inbox
+from quorate.infra.file_status import exists
 from quorate.infra.redis_state import client, key, refusal, store_errors
 from quorate.infra.settings import Settings
 from quorate.infra.sites.gateway import HEALTH
@@ -45,7 +46,7 @@ class NewKey(Frozen):
 
 def stored_credentials(path: Path = CREDENTIALS) -> Invitation | None:
     """The credentials of the site that has joined in this folder, or None. Raises ConfigError."""
-    return read_invitation(path) if path.exists() else None
+    return read_invitation(path) if exists(path) else None
 
 
 def check_connection(credentials: Invitation) -> None:

@@ -7,6 +7,7 @@ from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING, Any
 
 from quorate.infra import settings
+from quorate.infra.file_status import is_file
 from quorate.orchestrator.api.hints import python_hints
 from quorate.orchestrator.api.html import COMPARED, of_result, paragraph
 from quorate.orchestrator.formatting import percent
@@ -344,7 +345,7 @@ class Result:
 
     def _read_stored(self) -> Report | AdapterFacts:
         """The report of the run, or the facts of an adapter that has none beside it."""
-        if run_folder.is_of_run_folder(self._file) or not self._file.is_file():
+        if run_folder.is_of_run_folder(self._file) or not is_file(self._file):
             return run_folder.read_report(self.folder / run_folder.REPORT)
         return run_folder.checked_adapter(self._file).facts
 

@@ -9,6 +9,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from itertools import takewhile
 
+from quorate.infra.file_status import exists
 from quorate.infra.runtime import Runtime
 from quorate.orchestrator import run as runs
 from quorate.orchestrator.formatting import one_line
@@ -63,14 +64,14 @@ def next_attempt(runtime: Runtime, experiment: Experiment, name: str) -> tuple[s
 
 def last_attempt(name: str) -> str:
     """The last attempt of a run whose result is in `runs/`, or the name itself."""
-    saved = list(takewhile(lambda candidate: (FOLDER / candidate / "report.json").exists(), numbered(name)))
+    saved = list(takewhile(lambda candidate: exists(FOLDER / candidate / "report.json"), numbered(name)))
     return saved[-1] if saved else name
 
 
 def ending(runtime: Runtime, name: str) -> tuple[str, str] | None:
     """The final status of a run and its reason, from `runs/` or from the store. None if it has not ended."""
     path = FOLDER / name / "report.json"
-    saved = read_report(path) if path.exists() else None
+    saved = read_report(path) if exists(path) else None
     may_have_gone_on = saved and (saved.status == "finished" or is_resumable(saved.status, saved.reason, saved.code))
     is_stored = saved is None or (may_have_gone_on and runs.exists(runtime, name))
     ended = Commits(name, runtime.blobs).final() if is_stored else saved
@@ -102,4 +103,4 @@ def numbered(name: str) -> Iterator[str]:
 
 
 def _is_free(runtime: Runtime, name: str) -> bool:
-    return not ((FOLDER / name).exists() or _used_names.has(name) or runs.exists(runtime, name))
+    return not (exists(FOLDER / name) or _used_names.has(name) or runs.exists(runtime, name))

@@ -9,6 +9,7 @@ from pathlib import Path
 from pydantic import ValidationError
 
 from quorate.infra import files
+from quorate.infra.file_status import exists
 from quorate.orchestrator.audit.commit_rules import CommitCheck, ledger_differences
 from quorate.orchestrator.audit.event_rules import History
 from quorate.orchestrator.storage import journal, keys
@@ -78,7 +79,7 @@ def audit_folder(folder: Path) -> AuditResult:
     try:
         report = Report.model_validate_json(files.read_whole(folder / "report.json", LARGEST))
         adapter = folder / "adapter.safetensors"
-        sha256 = fingerprint(unpack(files.read_whole(adapter, LARGEST_ADAPTER))) if adapter.exists() else None
+        sha256 = fingerprint(unpack(files.read_whole(adapter, LARGEST_ADAPTER))) if exists(adapter) else None
     except (OSError, ValidationError, CodecError) as e:
         violations.append(f"report or adapter cannot be read: {_first_line(e)}")
     else:

@@ -17,6 +17,7 @@ from pathlib import Path
 import click
 
 from quorate.infra import logs
+from quorate.infra.file_status import exists
 from quorate.orchestrator.cli.app import program
 from quorate.orchestrator.cli.options import FILE
 from quorate.orchestrator.storage.run_folder import FOLDER, REPORT, atomic_folder
@@ -120,7 +121,7 @@ def copy_with_page(run: Path, results: Path) -> Path:
     from quorate.orchestrator.storage.journal import read_journal  # noqa: PLC0415
 
     names = (run.name if number == 1 else f"{run.name}-{number}" for number in count(1))
-    target = next(results / name for name in names if not (results / name).exists())
+    target = next(results / name for name in names if not exists(results / name))
     with atomic_folder(target) as part:
         shutil.copytree(run, part, dirs_exist_ok=True)
     write_page(saved_timeline(target), read_journal(target), target / PAGE)

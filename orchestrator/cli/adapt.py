@@ -8,6 +8,7 @@ from typing import Any
 import click
 
 from quorate.infra import logs
+from quorate.infra.file_status import exists
 from quorate.infra.libraries import loading_torch
 from quorate.orchestrator import formatting
 from quorate.orchestrator.api.starting_message import print_starting
@@ -47,7 +48,7 @@ def adapt(model: str, images: Path, to: Path, **options: Any) -> None:
         adapted = adapting.adapt_and_export(parent, images, choices, to, partial(setattr, status, "text"))
     for note in adapted.notes:
         formatting.print_note(note)
-    is_also_run = not to.is_absolute() and (FOLDER / to).exists()
+    is_also_run = not to.is_absolute() and exists(FOLDER / to)
     folder = shlex.quote(f"{'./' if is_also_run else ''}{formatting.path_text(to)}")
     formatting.print_lines(formatting.stdout(), "\n".join([*adapting.summary(adapted), f"wrote {folder}"]), wrap=True)
     evaluate = f"quorate evaluate {folder} OTHER_LABELLED_IMAGES {formatting.plain(adapted.options)}".rstrip()

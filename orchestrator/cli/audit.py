@@ -8,6 +8,7 @@ import sys
 import click
 
 from quorate.infra import settings
+from quorate.infra.file_status import exists
 from quorate.infra.libraries import loading_torch
 from quorate.infra.runtime import connect_blobs
 from quorate.orchestrator.api.starting_message import print_starting
@@ -29,7 +30,7 @@ def audit(name: str, as_json: bool) -> None:
     """
     commits = Commits(keys.valid_run_name(name), connect_blobs(settings.read(), warn_once))
     stored = next(iter(commits.blobs.keys(keys.root(name))), None) is not None
-    saved = (FOLDER / name / "journal.jsonl").exists()
+    saved = exists(FOLDER / name / "journal.jsonl")
     if not (stored or saved):
         raise ConfigError(f"there is no run {name!r}", hint="quorate runs lists them")
     print_starting(None, quiet=as_json)

@@ -13,6 +13,7 @@ from pydantic import Field
 from rich.table import Table
 
 from quorate.infra import settings
+from quorate.infra.file_status import exists, is_dir, is_file
 from quorate.orchestrator import formatting
 from quorate.orchestrator.cli.options import JSON
 from quorate.schemas.base import Frozen, canonical, digest
@@ -111,7 +112,7 @@ def read_cache(folder: Path) -> Cache:
     variants = {digest(canonical([path.stem, name])): name for path in paths for name in VARIANTS}
     stores = [_kept(path, variants.get(path.stem, "")) for path in paths]
     features = sorted((k for k in stores if k.images != 0 or k.texts != 0), key=lambda k: k.used, reverse=True)
-    sets = [p for p in folder.glob("*/*") if p.is_dir() and not p.name.startswith(".")]
+    sets = [p for p in folder.glob("*/*") if is_dir(p) and not p.name.startswith(".")]
     drawn = tuple(Drawn(name=f"{p.parent.name}/{p.name}", size_bytes=_size(p)) for p in sorted(sets))
     thumbnails = _thumbnails_size(folder / THUMBNAILS)
     size = sum(k.size_bytes for k in features) + sum(d.size_bytes for d in drawn) + thumbnails
@@ -123,7 +124,7 @@ def _thumbnails_size(path: Path) -> int:
     with suppress(StoreError):
         if not SqliteStore(path).count_by_kind():
             return 0
-    return path.stat().st_size if path.exists() else 0
+    return path.stat().st_size if exists(path) else 0
 
 
 def _kept(path: Path, variant: str) -> Kept:
@@ -140,11 +141,11 @@ def _kept(path: Path, variant: str) -> Kept:
 def _files(path: Path) -> list[Path]:
     """The file of a backbone's features, and the file of the claims on those being computed, if there is one."""
     claims = path.with_suffix(CLAIMS)
-    return [path, claims] if claims.exists() else [path]
+    return [path, claims] if exists(claims) else [path]
 
 
 def _size(folder: Path) -> int:
-    return sum(p.stat().st_size for p in folder.rglob("*") if p.is_file())
+    return sum(p.stat().st_size for p in folder.rglob("*") if is_file(p))
 
 
 def _table(contents: Cache) -> Table:

@@ -5,6 +5,7 @@ from pathlib import Path
 import click
 
 from quorate.infra import settings
+from quorate.infra.file_status import exists, is_dir
 from quorate.infra.files import write_whole
 from quorate.orchestrator.cli.options import EXPERIMENT, FILE, SET
 from quorate.schemas.errors import ConfigError
@@ -27,7 +28,7 @@ def plot(experiment: Path, out: Path | None, overrides: tuple[str, ...]) -> None
 
     read = loader.read_experiment(experiment, overrides)
     out = out or Path(f"{read.name}-data.png")
-    if out.suffix.lower() not in PICTURES or not out.absolute().parent.is_dir():
+    if out.suffix.lower() not in PICTURES or not is_dir(out.absolute().parent):
         raise ConfigError(f"cannot write a picture to {out}", hint=f"a file in a folder, {', '.join(PICTURES)}")
     try:
         from quorate.orchestrator.reports import label_skew  # noqa: PLC0415
@@ -68,5 +69,5 @@ def shapes(out: Path, per_class: int, seed: int) -> None:
 
 
 def _require_new(folder: Path) -> None:
-    if folder.exists() and not (folder.is_dir() and not any(folder.iterdir())):
+    if exists(folder) and not (is_dir(folder) and not any(folder.iterdir())):
         raise ConfigError(f"{folder} is not an empty folder", hint="name a new folder")

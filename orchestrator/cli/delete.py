@@ -13,6 +13,7 @@ import click
 from quorate.infra import settings
 from quorate.infra._removal import is_folder
 from quorate.infra.blobs import FileBlobs
+from quorate.infra.file_status import exists, is_dir
 from quorate.infra.local.own_servers import OwnServers, has_own_store
 from quorate.infra.runtime import Runtime, connect, connect_blobs
 from quorate.infra.settings import Settings
@@ -114,7 +115,7 @@ def _find(run: str, environment: Settings, site: Path | None, *, keep_result: bo
     results = [] if keep_result else _deletion.result_folders(run)
     parts = [part for part in (job, *originals, *at_site, *results) if part.files]
     other = _other_store(run, environment, servers)
-    if not (parts or objects or (servers and servers.reminder(run).exists())):
+    if not (parts or objects or (servers and exists(servers.reminder(run)))):
         problem = f"run {run} has only its result here" if _deletion.has_result(run) else f"there is no run {run!r}"
         if other:
             raise ConfigError(f"{problem}, but {other.problem}", hint=other.hint)
@@ -127,7 +128,7 @@ def _other_store(run: str, environment: Settings, servers: OwnServers | None) ->
     default = Settings.model_fields["blobs"].default
     local = settings.folder(default)
     is_named = environment.blobs.startswith("file:") and settings.folder(environment.blobs).resolve() == local.resolve()
-    if not is_named and (local / keys.root(run)).is_dir() and any(FileBlobs(local).keys(keys.root(run))):
+    if not is_named and is_dir(local / keys.root(run)) and any(FileBlobs(local).keys(keys.root(run))):
         hint = f"repeat this command in a new shell, with QUORATE_BLOBS={default}"
         return _OtherStore(f"{local} holds objects of it", hint)
     if has_own_store() and not servers:

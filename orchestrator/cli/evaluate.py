@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from quorate.infra import logs
+from quorate.infra.file_status import is_dir
 from quorate.orchestrator import formatting
 from quorate.orchestrator.api.starting_message import print_starting
 from quorate.orchestrator.cli._reading_options import READING, take_choices
@@ -108,7 +109,7 @@ def _check_options(
         raise ConfigError("--set needs --at")
     if (options["against_group"] or options["against_client"]) and not options["against"]:
         raise ConfigError("--against-variant and --against-owner need --against", hint="it may name the same run")
-    if page and (page.is_dir() or not page.absolute().parent.is_dir()):
+    if page and (is_dir(page) or not is_dir(page.absolute().parent)):
         raise ConfigError(f"cannot write {page}", hint="--html takes the name of a file in a folder that exists")
     for parameter in evaluate.params if has_sites else ():
         if parameter.name not in _AT_SITES and options.get(parameter.name or ""):

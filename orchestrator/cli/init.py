@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 import click
 
 from quorate.infra import settings
+from quorate.infra.file_status import exists, is_dir
 from quorate.orchestrator.api.starting_message import print_starting
 from quorate.orchestrator.cli import choosing
 from quorate.orchestrator.cli._reading_options import READING, take_choices
@@ -171,9 +172,9 @@ def _answer(error: DataError, images: Path, target: Path, choices: "Choices", *,
 
 
 def _check_target(target: Path, *, force: bool) -> None:
-    if target.is_dir() or (target.exists() and not force):
+    if is_dir(target) or (exists(target) and not force):
         raise ConfigError(f"{target} exists already", hint="replace it with --force, or name another file with --to")
-    if not target.absolute().parent.is_dir():
+    if not is_dir(target.absolute().parent):
         raise ConfigError(f"there is no folder {target.parent}", hint="create it, or name another file with --to")
 
 

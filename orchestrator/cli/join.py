@@ -12,6 +12,7 @@ import click
 
 from quorate.infra import logs, proxy, settings
 from quorate.infra.access.worker_stores import SiteState
+from quorate.infra.file_status import exists
 from quorate.infra.files import write_whole
 from quorate.infra.local.local_servers import refuse_windows
 from quorate.infra.sites import joining
@@ -75,7 +76,7 @@ def _joined() -> Invitation:
 def _credentials(file: Path, images: Path | None) -> Invitation:
     """A service names its invitation at every start, even if that was deleted or replaced after the site had joined."""
     earlier = joining.stored_credentials()
-    if earlier and not file.exists():
+    if earlier and not exists(file):
         print_warning(f"there is no file {file}, so {earlier.site} keeps its credentials")
         return earlier
     try:
@@ -93,7 +94,7 @@ def _accept(invitation: Invitation, images: Path | None) -> Invitation:
         raise ConfigError(f"this folder belongs to {earlier.site}", hint=f"use another folder for {invitation.site}")
     if images and invitation.role == "key-holder":
         raise ConfigError("a key holder has no images", hint=f"run {join_command(invitation.site, invitation.role)}")
-    if images and SITE_FILE.exists():
+    if images and exists(SITE_FILE):
         _check_same_images(images)
     if own := joining.own_credentials(invitation):
         return own
@@ -114,13 +115,13 @@ def _check_same_images(images: Path) -> None:
 
 def _check_data(invitation: Invitation, images: Path | None) -> None:
     """Print what the site has and what would leave it. Exits if the data have problems."""
-    if not (images or SITE_FILE.exists()):
+    if not (images or exists(SITE_FILE)):
         raise ConfigError("a new site needs its images", hint=f"run {join_command(invitation.site, 'site')}")
     from quorate.orchestrator.api.checks import check_site  # noqa: PLC0415
     from quorate.workers.execution.site import read_site  # noqa: PLC0415
 
     logs.setup("error")
-    if images and not SITE_FILE.exists():
+    if images and not exists(SITE_FILE):
         _write_site_file(images)
     findings = Findings()
     check_site(read_site(SITE_FILE), settings.read(), findings)

@@ -12,6 +12,7 @@ import click
 import yaml
 
 from quorate.infra import logs, settings
+from quorate.infra.file_status import is_file
 from quorate.orchestrator.cli.options import SiteName
 from quorate.orchestrator.privacy.key_holder import FILE, KeyHolder
 from quorate.orchestrator.privacy.key_holder_events import KeyHolderEvents
@@ -71,7 +72,7 @@ def enrol(clients: tuple[str, ...], folder: Path) -> None:
 
     A site without a partition is one owner with the name of the site.
     """
-    if not (folder / FILE).is_file():
+    if not is_file(folder / FILE):
         raise ConfigError(f"{folder} holds no key", hint="start `quorate key-holder serve` first, or name its --folder")
     holder = KeyHolder(folder)
     enrolment = Enrolment(public_key=holder.public_key(), tokens=holder.enrol(clients))

@@ -11,6 +11,7 @@ from pathlib import Path
 
 import click
 
+from quorate.infra.file_status import exists
 from quorate.infra.formats.yaml_files import read_mapping
 from quorate.infra.settings import require_extra
 from quorate.orchestrator.api import launcher, run_names
@@ -55,7 +56,7 @@ def run_seeds(
                 raise  # a mistake of the user, which every seed would meet
             print_error(f"{names[seed]}: {e}")
     last = map(run_names.last_attempt, names.values())
-    if ended := [n for n in last if (FOLDER / n / "report.json").exists()]:
+    if ended := [n for n in last if exists(FOLDER / n / "report.json")]:
         compare_runs(ended, as_json=as_json)
         if not as_json:
             _print_worries(ended)
@@ -106,12 +107,12 @@ def _refuse_other_experiment(experiment: Experiment, folder: Path) -> None:
 def _known(folder: Path) -> Experiment | None:
     """The experiment whose result is in a folder."""
     path = folder / "experiment.yaml"
-    return normalised(parse(Experiment, as_stored(read_mapping(path)), str(path))) if path.exists() else None
+    return normalised(parse(Experiment, as_stored(read_mapping(path)), str(path))) if exists(path) else None
 
 
 def _is_done(experiment: Experiment, folder: Path) -> bool:
     """Whether the run in a folder has finished, and the experiment gives it no more versions."""
-    if not (folder / "report.json").exists() or read_report(folder / "report.json").status != "finished":
+    if not exists(folder / "report.json") or read_report(folder / "report.json").status != "finished":
         return False
     known = _known(folder)
     return known is None or not is_extension(known, experiment.continuing(known))

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from quorate.infra import files, logs, settings
+from quorate.infra.file_status import exists, is_dir, is_file
 from quorate.orchestrator.api.starting_message import print_starting
 from quorate.orchestrator.cli._reading_options import READING, take_choices
 from quorate.orchestrator.cli.options import FILE, SET
@@ -77,7 +78,7 @@ def review(images: Path, to: Path | None, force: bool, pictures: int, backbone: 
 def _table(name: Path) -> Path:
     """The file of the table. Raises ConfigError."""
     table = Path(str(name).removesuffix(".html").removesuffix(".csv") + ".csv")
-    if not table.absolute().parent.is_dir():
+    if not is_dir(table.absolute().parent):
         raise ConfigError(f"there is no folder {table.parent}", hint="create it, or name other files with --to")
     return table
 
@@ -189,7 +190,7 @@ def _saved_file(table: Path, named: Path | None) -> Path:
     """The file with the answers. Raises ConfigError."""
     from quorate.orchestrator.use.review import saved_file  # noqa: PLC0415
 
-    if not table.is_file():
+    if not is_file(table):
         raise ConfigError(f"there is no {table}", hint="run the command that the page shows, or review without --apply")
     return named.expanduser() if named else saved_file.newest(table)
 
@@ -204,7 +205,7 @@ def _apply(
     merged = saved_file.merged(table, saved, labelled, is_named=bool(click.get_current_context().params["saved"]))
     is_own = bool(labelled.site or labelled.experiment)
     file = source.expanduser() if is_own else table.with_suffix(".yaml")
-    params, is_new = _params(labelled, table, file), not file.exists()
+    params, is_new = _params(labelled, table, file), not exists(file)
     if is_new:
         cache = settings.read().cache
         _write(file, experiment_text(labelled, source, file, choices=choices, cache=cache, backbone=backbone).encode())

@@ -30,6 +30,7 @@ from quorate.infra.access.keyring import FILE as KEYRING
 from quorate.infra.access.permissions import acl_line
 from quorate.infra.access.signatures import POOL
 from quorate.infra.file_locks import locked
+from quorate.infra.file_status import exists
 from quorate.infra.local._store_move import move_to_seaweedfs, runs_on_minio
 from quorate.infra.local.child_process import Child, start, wait_for
 from quorate.infra.local.disk_watch import DiskWatch
@@ -326,7 +327,7 @@ def _watch(stack: Stack, stopped: threading.Event, out: Console, flower: Flower,
         if warned_on != (today := datetime.now(UTC).date()):  # a coordinator runs for months
             warned_on = today
             print_warnings(stack.folder)
-        if keyring.exists() and (changed_ns := keyring.stat().st_mtime_ns) != shown_ns:
+        if exists(keyring) and (changed_ns := keyring.stat().st_mtime_ns) != shown_ns:
             shown_ns = changed_ns
             flower.refresh()  # it lists only the queues of its last inspection
         ended = stack.ended()
@@ -345,7 +346,7 @@ def _exclusive(folder: Path) -> Iterator[int]:
     with lock:
         if not locked(lock):
             pids = folder / "pids"
-            left = ", ".join(pids.read_text(encoding="utf-8").splitlines()) if pids.exists() else "unknown"
+            left = ", ".join(pids.read_text(encoding="utf-8").splitlines()) if exists(pids) else "unknown"
             raise ConfigError(f"{folder} is in use already", hint=f"stop it first; its processes: {left}")
         yield lock.fileno()
 

@@ -8,6 +8,7 @@ from pathlib import Path
 from pydantic import TypeAdapter
 
 from quorate.infra.access.key_folder import KeyFolder
+from quorate.infra.file_status import exists
 from quorate.infra.settings import key_holder_url
 from quorate.infra.site_access import SiteAccess, site_access
 from quorate.infra.sites.gateway import Gateway
@@ -60,7 +61,7 @@ class Federation:
                 f"  {self.access.tunnel()}",
                 f"  . ./{site}.env && quorate worker --site {site} --data site.yaml",
             ]
-        invited = {name: site for name, site in self.keys.sites().items() if self.keys.invitation_of(name).exists()}
+        invited = {name: site for name, site in self.keys.sites().items() if exists(self.keys.invitation_of(name))}
         lines = [f"Send each owner its invitation from {self.keys.path / 'sites'}/. There they run:"] if invited else []
         lines += [f"  {join_command(name, site.invited_as or 'site')}" for name, site in invited.items()]
         return [*lines, "`quorate site invite NAME` invites a site, and `quorate site list` shows all."]
@@ -87,7 +88,7 @@ def _gateway(folder: Path, access: SiteAccess, earlier: SiteAccess) -> tuple[Gat
     files = certificate, key = [Path(path) if path else None for path in (access.certificate, access.key)]
     gateway = make_gateway(folder, access.public, access.listen, certificate, key)
     copy, missing = gateway.folder / "server.pem", [file for file in files if file and not os.path.exists(file)]
-    if missing and copy.exists() and (access.certificate, access.key) == (earlier.certificate, earlier.key):
+    if missing and exists(copy) and (access.certificate, access.key) == (earlier.certificate, earlier.key):
         warning = f"warning: there is no {missing[0]}, so the gateway keeps the certificate of its last start"
         return replace(gateway, certificate=copy, key=None), f"{warning} (--certificate and --key name new files)"
     return gateway, ""

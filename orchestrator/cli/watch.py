@@ -5,6 +5,7 @@ import sys
 import click
 from rich.console import Console
 
+from quorate.infra.file_status import exists
 from quorate.orchestrator.cli.actions import coordinator_actions
 from quorate.orchestrator.cli.options import REPORT_JSON, VERBOSE
 from quorate.orchestrator.cli.run import print_result
@@ -29,7 +30,7 @@ def watch(name: str, as_json: bool, verbose: bool) -> None:
         console = Console(stderr=True, quiet=as_json, force_jupyter=False)
         with before_summary():
             _follow(Follower(spool, job, console, verbose=verbose, actions=coordinator_actions))
-    elif not (FOLDER / name / REPORT).exists():
+    elif not exists(FOLDER / name / REPORT):
         raise ConfigError(f"no run {name!r} was submitted in this folder", hint="quorate runs lists all runs")
     report = saved_report(FOLDER / name)
     print_result(report, FOLDER / name, as_json=as_json, verbose=verbose)

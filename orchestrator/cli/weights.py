@@ -6,6 +6,7 @@ from pathlib import Path
 import click
 
 from quorate.infra import logs, settings
+from quorate.infra.file_status import exists
 from quorate.infra.libraries import loading_torch
 from quorate.orchestrator.api.starting_message import print_starting
 from quorate.orchestrator.cli.options import FILE
@@ -40,7 +41,7 @@ def weights(backbone: str | None, to: Path | None) -> None:
         copy.check(contents=True)
         click.echo(plain(f"{root} already has a complete copy of {copy.name}"))
         return
-    if (folder := _local_copies.folder_of(root, model)).exists():
+    if exists(folder := _local_copies.folder_of(root, model)):
         raise ConfigError(f"{folder} holds another revision", hint="delete it, or name another folder with --to")
     copy = _local_copies.write(root, model, *open_clip._published_files(name))
     click.echo(plain(f"copied {copy.name} to {root} ({size(copy.size)})"))

@@ -7,6 +7,7 @@ from dataclasses import replace
 from functools import cached_property
 from pathlib import Path
 
+from quorate.infra.file_status import exists, is_dir, is_file
 from quorate.infra.formats import json_tables
 from quorate.orchestrator.discovery.column_fields import column_fields, with_clear_names
 from quorate.orchestrator.discovery.fields import ColumnField, Field, PathFields
@@ -65,7 +66,7 @@ class Files:
 
     def __init__(self, source: Path, choices: Choices) -> None:
         self.source, self.choices = source, choices
-        self.is_table = not source.is_dir() and (source.exists() or has_fields(str(source)))
+        self.is_table = not is_dir(source) and (exists(source) or has_fields(str(source)))
         if choices.root and not self.is_table:
             raise DataError(f"{source} is no table", hint="leave out --root, which says where a table's images are")
         listing = _listed((source, self.is_table, replace(choices, columns={}, classes={}, roles={})))
@@ -96,7 +97,7 @@ class Files:
             for name in (TABLE_NAME, JOINED_NAME)
             for path in tables_among(tree, name)
         )
-        return [file for file in dict.fromkeys(files) if file.is_file()]
+        return [file for file in dict.fromkeys(files) if is_file(file)]
 
     @cached_property
     def paths(self) -> PathFields:

@@ -9,6 +9,7 @@ from pathlib import Path
 
 import numpy as np
 
+from quorate.infra.file_status import is_dir
 from quorate.infra.formats.yaml_files import read_mapping
 from quorate.orchestrator.discovery.data_warnings import missing_value_warning
 from quorate.orchestrator.discovery.decision import Decision, DoubtfulReading, decide
@@ -93,9 +94,9 @@ def read_labelled(
     known, objective: those of a model. They help to read a folder with a single class, and a table's empty cells.
     """
     source = Path(os.path.abspath(source.expanduser()))
-    is_file = source.suffix.lower() in (".yaml", ".yml") and not source.is_dir()
+    is_yaml = source.suffix.lower() in (".yaml", ".yml") and not is_dir(source)
     try:
-        found = _of_file(source, choices, cache) if is_file else _discovered(source, choices, cache, known, objective)
+        found = _of_file(source, choices, cache) if is_yaml else _discovered(source, choices, cache, known, objective)
     except Question as question:
         raise _refusal(question) from None
     images = found.images
@@ -104,7 +105,7 @@ def read_labelled(
     left = [note for note in images.notes if note.startswith("left out") and "(not images)" not in note]
     missing = sorted(possibly_missing(images, known))
     gaps = [f"warning: {missing_value_warning('class', name)}" for name in missing]
-    unused = unused_tables_nearby(found.data) if is_file else []
+    unused = unused_tables_nearby(found.data) if is_yaml else []
     return replace(
         found,
         images=with_copies(images, cache),
@@ -234,7 +235,7 @@ def _may_be_one_class(trial: Trial, known: Sequence[str]) -> bool:
 def _of_one_class(source: Path, choices: Choices, known: Sequence[str]) -> Labelled | None:
     """The images below folders with the name of one known class. A folder above that is a domain, one below a group."""
     has_patterns = any("*" in old for old in choices.classes)
-    if not (known and source.is_dir()) or choices.layout or choices.columns or choices.roles or has_patterns:
+    if not (known and is_dir(source)) or choices.layout or choices.columns or choices.roles or has_patterns:
         return None
     files = Files(source, choices)
     folders = {path: (source.name, *path.split("/")[:-1]) for path in sorted(files.tree.images)}

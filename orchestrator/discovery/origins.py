@@ -6,6 +6,7 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Any
 
+from quorate.infra.file_status import is_file
 from quorate.orchestrator.discovery.files import Files
 from quorate.orchestrator.discovery.layout_roles import field_in
 from quorate.orchestrator.discovery.other_files import tables_of_other_files
@@ -166,7 +167,7 @@ def unused_tables(files: Files, data: Data) -> list[str]:
     found = {tree.root / path for path in without_side_files(named, tree) if not path.lower().endswith(".txt")}
     found |= {
         *files.side_tables,
-        *(field.table for field in files.columns if field.column and field.table.is_file()),
+        *(field.table for field in files.columns if field.column and is_file(field.table)),
         *(own.sheet.file for family in files.families for own, _ in family.members if len(own.whole.rows) > 5),
     }
     used = _used_tables(data)

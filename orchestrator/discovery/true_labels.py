@@ -6,6 +6,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
+from quorate.infra.file_status import is_dir
 from quorate.orchestrator.discovery.columns import label_rank
 from quorate.orchestrator.discovery.decision import Decision
 from quorate.orchestrator.discovery.options import Answer, Option, Question
@@ -94,7 +95,7 @@ def check_truth(decision: Decision, cache: Path, known: Sequence[str]) -> Iterat
             message = f"{file}: the column {table.sheet.header[table.target]!r} seems to hold the answers of a model"
             ways = [f"{option} ({gives})" for option, gives in rivals] or ["--column label=NAME (add one if needed)"]
             hint = f"name the column with the true labels: {' or '.join(ways)}"
-            hint += f" or leave the table out: --exclude {shlex.quote(file.name)}" if source.is_dir() else ""
+            hint += f" or leave the table out: --exclude {shlex.quote(file.name)}" if is_dir(source) else ""
             raise DataError(message, hint=f"{hint} or, if you have checked these answers, take them: {own[0]}")
         if any(map(table.is_called_true, columns)) and not table.is_called_true(table.target):
             raise Question(f"{file}: which column has the true labels?", [own, *rivals])

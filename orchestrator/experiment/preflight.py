@@ -11,6 +11,7 @@ from rich.console import Console
 
 from quorate.infra.blobs import BlobStore
 from quorate.infra.bus import LONGEST_S
+from quorate.infra.file_status import exists
 from quorate.infra.settings import Settings
 from quorate.orchestrator.experiment import loader, starting_model
 from quorate.orchestrator.experiment.plan import Plan
@@ -130,7 +131,7 @@ def missing_files(experiment: Experiment) -> Iterator[ConfigError]:
     backbone = experiment.model.backbone
     for name in path_fields(plugin_class("quorate.workers.models", backbone.name)):
         path = backbone.params.get(name)
-        if path and not Path(str(path)).exists():
+        if path and not exists(Path(str(path))):
             yield ConfigError(f"{backbone.name}.{name}: there is no {path}")
 
 

@@ -11,6 +11,7 @@ from pathlib import Path
 
 import torch
 
+from quorate.infra.file_status import is_file
 from quorate.orchestrator.storage import run_folder, snapshots
 from quorate.orchestrator.storage.model_lookup import Wanted, find_model
 from quorate.schemas.errors import ConfigError, PluginError
@@ -92,7 +93,7 @@ def split_of(adapter: Adapter, file: Path) -> SplitRecord | None:
 
 def folder_of(adapter: Adapter, file: Path) -> Path | None:
     """The folder of the adapter's run. An export lies elsewhere, but that folder may still be here."""
-    if (file.parent / run_folder.REPORT).is_file() or snapshots.split_version(file.parent.name)[1] is not None:
+    if is_file(file.parent / run_folder.REPORT) or snapshots.split_version(file.parent.name)[1] is not None:
         return file.parent
     folder, steps = run_folder.FOLDER / adapter.facts.run, adapter.facts.adaptations
     sha256 = steps[0].file_sha256 if steps else adapter.facts.sha256

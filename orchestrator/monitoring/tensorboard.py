@@ -9,6 +9,7 @@ from typing import Any
 
 import structlog
 
+from quorate.infra.file_status import exists
 from quorate.infra.files import os_errors
 from quorate.infra.settings import require_extra
 from quorate.orchestrator.monitoring.scalars import Scalars
@@ -87,7 +88,7 @@ class ScalarWriter:
 
 def write(events: Iterable[Event], folder: Path) -> None:
     """Write a whole journal. Raises ConfigError if the folder is not empty or cannot be written."""
-    if folder.exists() and any(folder.iterdir()):
+    if exists(folder) and any(folder.iterdir()):
         raise ConfigError(f"{folder} is not an empty folder", hint="name a new folder")
     with closing(ScalarWriter(folder)) as writer:
         for event in events:

@@ -7,6 +7,7 @@ from itertools import count
 from pathlib import Path
 from typing import Any
 
+from quorate.infra.file_status import exists, is_dir, is_file
 from quorate.infra.formats.yaml_files import read_mapping
 from quorate.infra.safetensors_header import read_metadata
 from quorate.orchestrator.formatting import listed
@@ -62,10 +63,10 @@ def method_name(experiment: Mapping[str, Any]) -> str:
 def _with_missing_sites(report: Report, stored: Path) -> Iterator[Step]:
     """A new run, which takes a free name. The old one could take no new class, and with masks perhaps no new site."""
     sites = sorted({a.site for a in report.missing if a.site and a.never_counted and not a.refused})
-    if sites and stored.is_file():
+    if sites and is_file(stored):
         purpose = f"when {listed(sites, 1)} {'are' if sites[1:] else 'is'} back"
         cost = " (spends the privacy budget again)" if report.privacy else ""
-        start = "submit" if (_SUBMITTED / report.run).is_dir() else "run"
+        start = "submit" if is_dir(_SUBMITTED / report.run) else "run"
         yield Step(purpose + cost, shlex.join(["quorate", start, str(stored)]))
 
 
@@ -90,7 +91,7 @@ def _uses(report: Report, folder: Path, experiment: Mapping[str, Any], *, is_sam
     if report.objective != "captions":
         yield Step("classify images", f"quorate predict {run} NEW_IMAGES{scored}")
         promises = report.reliability and report.reliability.error_rate  # only the joint model keeps that rate
-        if (folder / "personal").is_dir() and owner and not (promises or is_personal):
+        if is_dir(folder / "personal") and owner and not (promises or is_personal):
             yield Step("use a personal model", f"quorate predict {run} NEW_IMAGES --owner {owner}{plugins}")
         if "inner_blocks" in facts:
             yield Step("for a new owner", f"quorate predict {run} NEW_IMAGES --variant visitors{plugins}")
@@ -104,7 +105,7 @@ def _file_of(experiment: Mapping[str, Any]) -> Path | None:
     """The experiment's file, if it is where `quorate init` writes it."""
     file = Path(f"{experiment.get('name')}.yaml")
     with suppress(ConfigError):
-        if file.is_file() and read_mapping(file).get("name") == experiment.get("name"):
+        if is_file(file) and read_mapping(file).get("name") == experiment.get("name"):
             return file
     return None
 
@@ -119,4 +120,4 @@ def _adapter_facts(folder: Path) -> Mapping[str, str]:
 def _free(name: str) -> str:
     """The name, with a number if a file has it already."""
     names = (name if number == 1 else f"{name}-{number}" for number in count(1))
-    return next(name for name in names if not Path(name).exists())
+    return next(name for name in names if not exists(Path(name)))

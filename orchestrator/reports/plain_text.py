@@ -9,6 +9,7 @@ from rich.console import Console
 from rich.table import Table
 
 from quorate.infra import settings
+from quorate.infra.file_status import is_dir, is_file
 from quorate.orchestrator.formatting import (
     ago,
     counted,
@@ -109,7 +110,7 @@ def print_summary(
     is_demo = started.experiment.get("name") == "demo" and next_steps.data_name(started.experiment) == "icons"
     facts = [_DEMO] if is_demo else []
     facts += short_report.protection(report, started.protection)
-    facts.append(short_report.ending(report, folder if folder.is_dir() else None))
+    facts.append(short_report.ending(report, folder if is_dir(folder) else None))
     method = next_steps.method_name(started.experiment)
     print_lines(console, "\n".join(short_report.lines(report, steps, console.width, facts, method)))
 
@@ -119,7 +120,7 @@ def print_everything(report: Report, folder: Path, console: Console, file: Path 
     experiment = _started(folder).experiment
     _print_sentences([next(short_report.result(report, next_steps.method_name(experiment))), ""], console)
     print_report(report, console)
-    if folder.is_dir():
+    if is_dir(folder):
         _print_sentences([f"{folder}/ holds {', '.join(sorted(p.name for p in folder.iterdir()))}", ""], console)
     _print_sentences(_findings(report), console)
     print_steps(list(next_steps.after_run(report, folder, experiment, file)), console)
@@ -152,7 +153,7 @@ def _print_examples(report: Report, console: Console) -> None:
     """Say where the table of near copies is. A long path is not wrapped, so that it can be copied."""
     if report.trust and report.trust.near_copies and report.trust.near_copies.is_inflated:
         file = examples_file(settings.read().cache, report.run)
-        where = f"in {file}" if file.is_file() else "at the owners; each worker's log names the file"
+        where = f"in {file}" if is_file(file) else "at the owners; each worker's log names the file"
         print_lines(console, f"near copies are listed {where}")
 
 

@@ -15,6 +15,7 @@ from pydantic import ValidationError
 
 from quorate.infra.blobs import BlobStore
 from quorate.infra.clock import WallClock
+from quorate.infra.file_status import exists
 from quorate.infra.runtime import connect_blobs, connect_state, connect_stream
 from quorate.infra.settings import Settings
 from quorate.infra.stream import Entry
@@ -104,7 +105,7 @@ class RunCatalog:
 
     def _is_saved(self, name: str) -> bool:
         """Whether `runs/` has the result of a run, which has not been resumed since it failed."""
-        if not (FOLDER / name / REPORT).exists():
+        if not exists(FOLDER / name / REPORT):
             return False
         try:
             report = read_report(FOLDER / name / REPORT)

@@ -8,6 +8,7 @@ from pathlib import Path
 
 from rich.console import Console
 
+from quorate.infra.file_status import exists
 from quorate.orchestrator.formatting import ago, table
 from quorate.schemas.experiment import WEEK_S
 from quorate.schemas.site_records import SentRecord
@@ -57,6 +58,6 @@ def _state(private: Path, run: str, records: Sequence[SentRecord]) -> str:
         return "approved" if approvals.is_covered(last.experiment) else WAITS
     if last.what == "failure" and is_recent:
         return "last task failed"
-    if not (split.exists() or split.with_suffix(".draft").exists()) or has_reached_end(private, run, records):
+    if not (exists(split) or exists(split.with_suffix(".draft"))) or has_reached_end(private, run, records):
         return ""
     return "under way" if is_recent else QUIET

@@ -23,6 +23,7 @@ from pydantic import Field, ValidationError
 
 from quorate.infra import files
 from quorate.infra.file_locks import locked
+from quorate.infra.file_status import exists
 from quorate.orchestrator.storage.commits import LARGEST_EXPERIMENT
 from quorate.orchestrator.storage.keys import is_run_name, valid_run_name
 from quorate.schemas.base import Frozen, canonical
@@ -99,7 +100,7 @@ class Job:
 
     def exists(self) -> bool:
         """Whether the run was submitted."""
-        return (self.folder / "submission.json").exists()
+        return exists(self.folder / "submission.json")
 
     def submit(self, submission: Submission, *, is_first: bool) -> None:
         """Hand a submission over. Raises FileExistsError if it is not the first one after all."""

@@ -3,6 +3,7 @@
 from itertools import filterfalse
 
 from quorate.infra import settings
+from quorate.infra.file_status import exists
 from quorate.orchestrator import run as runs
 from quorate.orchestrator.api.run_names import numbered
 from quorate.orchestrator.experiment import preflight
@@ -55,7 +56,7 @@ def _choose(spool: Spool, experiment: Experiment, name: str | None) -> Job:
     if name:
         _used_names.refuse(name)
     for job in map(spool.job, filterfalse(_used_names.has, numbered(name or experiment.name))):
-        if not job.exists() and not (FOLDER / job.name).exists():
+        if not job.exists() and not exists(FOLDER / job.name):
             return job
         status, is_named = _status(job, experiment), job.name == name
         known = _experiment(job) if job.exists() else None
@@ -73,7 +74,7 @@ def _status(job: Job, experiment: Experiment) -> str:
     """`open`; `finished`; `stopped` if the run can go on; or `over` if it was cancelled or has failed for good."""
     if job.is_open():
         return "over" if job.is_cancelled() else "open"
-    if not (path := FOLDER / job.name / REPORT).exists():
+    if not exists(path := FOLDER / job.name / REPORT):
         return "stopped"
     report = read_report(path)
     if report.status == "finished":

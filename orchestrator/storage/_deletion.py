@@ -13,6 +13,7 @@ from pathlib import Path
 
 from quorate.infra._removal import files_in, is_folder, remove_empty_folders
 from quorate.infra.blobs import BlobStore, FileBlobs
+from quorate.infra.file_status import exists
 from quorate.infra.runtime import Runtime
 from quorate.orchestrator.storage import keys, run_folder
 from quorate.orchestrator.storage.journal import FILE as JOURNAL
@@ -73,7 +74,7 @@ def site_files(private: Path, run: str, *, keep_result: bool) -> Iterator[Files]
 
 def stored_keys(blobs: BlobStore, run: str) -> list[str]:
     """The keys of a run's objects. Raises BlobError, and ConfigError if they lie behind a link."""
-    if isinstance(blobs, FileBlobs) and (folder := blobs.root / keys.root(run)).exists() and not is_folder(folder):
+    if isinstance(blobs, FileBlobs) and exists(folder := blobs.root / keys.root(run)) and not is_folder(folder):
         raise ConfigError(f"{folder} is not a folder of the store, but a link or a file", hint="remove it yourself")
     return list(blobs.keys(keys.root(run)))
 

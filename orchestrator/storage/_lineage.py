@@ -10,6 +10,7 @@ from pathlib import Path
 
 from pydantic import TypeAdapter
 
+from quorate.infra.file_status import is_file
 from quorate.infra.files import read_whole
 from quorate.orchestrator.storage import keys, run_folder
 from quorate.orchestrator.storage.commits import LARGEST
@@ -54,7 +55,7 @@ def _of_export(folder: Path, facts: AdapterFacts) -> list[Ancestor]:
 
 def _journal_beside(folder: Path, facts: AdapterFacts) -> list[Event]:
     """The journal of the adapter's run, if the adapter is in that run's folder or in one of its versions."""
-    is_of_run = (folder / run_folder.REPORT).is_file() or folder.name == f"{facts.run}@{facts.version}"
+    is_of_run = is_file(folder / run_folder.REPORT) or folder.name == f"{facts.run}@{facts.version}"
     with suppress(ConfigError):
         return read_journal(folder) if is_of_run else []
     return []

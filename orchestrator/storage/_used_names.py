@@ -6,6 +6,7 @@ run, and charge the new run to the old budget.
 
 from pathlib import Path
 
+from quorate.infra.file_status import is_file
 from quorate.schemas.errors import ConfigError
 
 FOLDER = Path(".quorate/deleted")
@@ -19,7 +20,7 @@ def add(run: str) -> None:
 
 def has(run: str) -> bool:
     """Whether a deleted run with sites had this name."""
-    return (FOLDER / run).is_file()
+    return is_file(FOLDER / run)
 
 
 def refuse(run: str) -> None:

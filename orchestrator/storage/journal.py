@@ -13,6 +13,7 @@ from typing import Any
 from pydantic import ValidationError
 
 from quorate.infra import files
+from quorate.infra.file_status import exists
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.run_records import Event
 
@@ -67,7 +68,7 @@ def read_beginning(folder: Path) -> list[Event]:
 def read_ends(folder: Path) -> list[Event]:
     """The first and the last event of a run's folder. Raises ConfigError."""
     path = folder / FILE
-    if not path.exists():
+    if not exists(path):
         return []
     with _reading(path), files.open_regular(path) as file:
         first = file.readline(LONGEST)
@@ -76,7 +77,7 @@ def read_ends(folder: Path) -> list[Event]:
 
 
 def _events(folder: Path) -> Iterator[Event]:
-    if (folder / FILE).exists():
+    if exists(folder / FILE):
         with _reading(folder / FILE):
             yield from map(Event.model_validate_json, lines(folder))
 

@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from quorate.infra import settings
+from quorate.infra.file_status import is_file
 from quorate.infra.safetensors_header import read_metadata
 from quorate.orchestrator.storage import kept_versions, keys, run_folder, snapshots
 from quorate.orchestrator.storage.journal import read_ends
@@ -138,7 +139,7 @@ def _holds_model(file: Path) -> bool:
     """Whether a file is an adapter, or is named like one. Any other file may have the name of a run by chance."""
     with suppress(OSError, CodecError):
         return "sha256" in read_metadata(file)
-    return file.suffix == ".safetensors" and file.is_file()
+    return file.suffix == ".safetensors" and is_file(file)
 
 
 def _adapter(model: Path | Snapshot) -> "Adapter":
@@ -150,7 +151,7 @@ def _identity(model: Path | Snapshot, wanted: Wanted) -> object:
     from quorate.workers.inference.adapter_file import of_group, shared_part  # noqa: PLC0415
     from quorate.workers.tensors import fingerprint  # noqa: PLC0415
 
-    if isinstance(model, Path) and not model.is_file():
+    if isinstance(model, Path) and not is_file(model):
         return None
     adapter = _adapter(model)
     with suppress(ConfigError):
@@ -205,7 +206,7 @@ def _version_of_folder(folder: Path, version: int, client: str | None) -> Path |
 def _copy(run: str, version: int | None, start: object = None) -> Path | None:
     """A version that was copied to `runs/` while the store had it. start: the run's first event, if it is known."""
     folder = FOLDER / f"{run}@{version}"
-    if not (keys.is_run_name(run) and (folder / ADAPTER).is_file()):
+    if not (keys.is_run_name(run) and is_file(folder / ADAPTER)):
         return None
     return folder / ADAPTER if start is None or start == read_ends(folder)[:1] else None
 

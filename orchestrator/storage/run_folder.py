@@ -14,6 +14,7 @@ import yaml
 from pydantic import ValidationError
 
 from quorate.infra import files
+from quorate.infra.file_status import exists, is_file
 from quorate.orchestrator.storage.commits import LARGEST
 from quorate.orchestrator.storage.journal import FILE as JOURNAL
 from quorate.orchestrator.storage.journal import read_beginning, read_ends
@@ -70,7 +71,7 @@ def save(outcome: Outcome, experiment: Experiment, folder: Path = FOLDER) -> Pat
     folder holds another run.
     """
     target, report = folder / outcome.report.run, (outcome.report.model_dump_json(indent=2) + "\n").encode()
-    if not target.exists():
+    if not exists(target):
         with atomic_folder(target) as part:
             for name, data in _contents(outcome, experiment, report):
                 (part / name).parent.mkdir(exist_ok=True)
@@ -89,7 +90,7 @@ def save(outcome: Outcome, experiment: Experiment, folder: Path = FOLDER) -> Pat
 def _failed_at_start(folder: Path) -> bool:
     """Whether the run in a folder has failed before version 0. If it is resumed, it begins anew."""
     report = read_report(folder / REPORT)
-    return report.status == "failed" and not (folder / ADAPTER).exists()
+    return report.status == "failed" and not exists(folder / ADAPTER)
 
 
 def _contents(outcome: Outcome, experiment: Experiment, report: bytes) -> Iterator[tuple[str, bytes]]:
@@ -193,12 +194,12 @@ def adapter_in(path: Path) -> Path | None:
 
 def is_of_run_folder(file: Path) -> bool:
     """Whether this is the last or the best adapter in the folder of a run."""
-    return file.name in (ADAPTER, BEST) and (file.parent / REPORT).is_file()
+    return file.name in (ADAPTER, BEST) and is_file(file.parent / REPORT)
 
 
 def best_in(folder: Path) -> Path:
     """The adapter file of the best version in the folder of a run. Raises ConfigError."""
-    if not (folder / BEST).is_file():
+    if not is_file(folder / BEST):
         raise ConfigError(f"{folder} has no best version", hint="that needs validation images, and no `privacy`")
     return folder / BEST
 
@@ -218,7 +219,7 @@ def checked_adapter(file: Path) -> "Adapter":
 def _expected_facts(file: Path) -> dict[str, Any]:
     """What the report and the journal beside an adapter say about it; nothing if there is no report."""
     folder = file.parent
-    if not (folder / REPORT).is_file():
+    if not is_file(folder / REPORT):
         return {}
     report, found = read_report(folder / REPORT), dict[str, Any]()
     for facts in map(facts_of, read_beginning(folder)):

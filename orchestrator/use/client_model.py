@@ -8,6 +8,7 @@ from pydantic import ValidationError
 
 from quorate.infra import files, settings
 from quorate.infra.blobs import BlobStore, verified
+from quorate.infra.file_status import is_file
 from quorate.infra.runtime import connect_blobs
 from quorate.orchestrator.formatting import listed
 from quorate.orchestrator.storage import personal_models, run_folder
@@ -122,7 +123,7 @@ def _beside(folder: Path, sha256: str) -> Tensors:
     """The private state with this hash, if the folder of a snapshot has it; else empty. Raises ConfigError."""
     model = BlobRef(key="", sha256=sha256, size=0)
     path = folder / personal_models.file_name(model)
-    return _in_folder(folder, model.model_copy(update={"size": path.stat().st_size})) if path.is_file() else {}
+    return _in_folder(folder, model.model_copy(update={"size": path.stat().st_size})) if is_file(path) else {}
 
 
 def _of_client(

@@ -7,6 +7,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from quorate.infra import settings
+from quorate.infra.file_status import is_dir, is_file
 from quorate.orchestrator.storage import run_folder, snapshots
 from quorate.orchestrator.storage.journal import read_journal
 from quorate.orchestrator.storage.model_lookup import Wanted
@@ -82,7 +83,7 @@ def open_file(file: Path, wanted: Wanted) -> Opened:
 
 def site_weights(wanted: Wanted) -> AbstractContextManager[None]:
     """In the block, the folder `weights` beside the wanted site.yaml is the default one, if it exists."""
-    has_weights = wanted.site and (wanted.site.parent / "weights").is_dir()
+    has_weights = wanted.site and is_dir(wanted.site.parent / "weights")
     return settings.weights_beside(wanted.site if has_weights else None)
 
 
@@ -109,7 +110,7 @@ def _with_error_rate(adapter: Adapter, error_rate: float | None, folder: Path) -
     if facts.doubt is None or facts.doubt.error_rate is None:
         hint = f"train with evaluate.error_rate: {error_rate:g}, and name neither an owner nor visitors"
         raise ConfigError("no images were set aside to certify an error rate of this model", hint=hint)
-    if not ((folder / run_folder.REPORT).is_file() and (events := read_journal(folder))):
+    if not (is_file(folder / run_folder.REPORT) and (events := read_journal(folder))):
         hint = f"name the folder of run {facts.run}, or export it again with --error-rate"
         raise ConfigError(f"this copy of the model has only the error rate {facts.doubt.error_rate:g}", hint=hint)
     doubt = ReportedDoubt(Evaluations(events), facts.version).for_model(error_rate)

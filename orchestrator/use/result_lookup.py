@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from quorate.infra import files
+from quorate.infra.file_status import is_dir
 from quorate.orchestrator.reports.summary import build_report
 from quorate.orchestrator.storage import run_folder
 from quorate.orchestrator.storage.model_lookup import Wanted, find_model
@@ -25,7 +26,7 @@ class Found:
     def file(self) -> Path:
         """The adapter file."""
         path = Path(self.run)
-        return path / (run_folder.BEST if self.best else run_folder.ADAPTER) if path.is_dir() else path
+        return path / (run_folder.BEST if self.best else run_folder.ADAPTER) if is_dir(path) else path
 
 
 def find_result(wanted: Wanted, parent: Path = run_folder.FOLDER, *, needs_run: bool = False) -> Found:

@@ -9,6 +9,7 @@ from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
+from quorate.infra.file_status import exists
 from quorate.schemas.errors import DataError
 from quorate.schemas.splits import KEY_LENGTH
 from quorate.workers.data.images import Images
@@ -94,5 +95,5 @@ def _is_damaged(path: Path) -> bool:
     try:
         image_files.verify(path)
     except DataError:
-        return path.exists()
+        return exists(path)
     return False

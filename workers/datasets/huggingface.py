@@ -7,6 +7,7 @@ from typing import Any, Self
 
 from pydantic import model_validator
 
+from quorate.infra.file_status import exists, is_dir
 from quorate.infra.files import os_errors, write_whole
 from quorate.schemas.base import Frozen, digest
 from quorate.schemas.errors import ConfigError, DataError
@@ -125,13 +126,13 @@ class HuggingFace:
     def _load(self, library: Any, cache: Path) -> Any:
         """The split to read, or all splits by name. Raises DataError."""
         p = self.params
-        if p.folder is not None and not p.folder.is_dir():
+        if p.folder is not None and not is_dir(p.folder):
             raise DataError(f"{self.where}: the folder does not exist")
         library.disable_progress_bars()
         try:
-            if p.folder is not None and (p.folder / "state.json").exists():
+            if p.folder is not None and exists(p.folder / "state.json"):
                 return library.load_from_disk(p.folder)
-            if p.folder is not None and (p.folder / "dataset_dict.json").exists():
+            if p.folder is not None and exists(p.folder / "dataset_dict.json"):
                 splits = library.load_from_disk(p.folder)
                 return splits[p.split] if p.split else splits
             return library.load_dataset(p.name or str(p.folder), split=p.split, cache_dir=str(cache))
@@ -198,7 +199,7 @@ def _file(image: dict[str, Any], folder: Path, at: str) -> Path:
     name = digest(data)
     path = folder / name[:2] / f"{name}{own.suffix.lower() if own.suffix.lower() in SUFFIXES else '.png'}"
     with os_errors(DataError, f"cannot write an image to {folder}"):
-        if not path.exists():
+        if not exists(path):
             path.parent.mkdir(parents=True, exist_ok=True)
             write_whole(path, data)
     return path

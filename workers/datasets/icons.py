@@ -9,6 +9,7 @@ from pathlib import Path
 
 import numpy as np
 
+from quorate.infra.file_status import exists
 from quorate.infra.files import whole_folder, write_whole
 from quorate.schemas.base import Frozen, Plugin, digest
 from quorate.schemas.errors import DataError
@@ -52,7 +53,7 @@ def unpack(folder: Path) -> list[Path]:
         with zipfile.ZipFile(PACKED) as archive:
             for file in archive.infolist():
                 paths.append(path := folder / file.filename)
-                if not path.exists() or path.stat().st_size != file.file_size:
+                if not exists(path) or path.stat().st_size != file.file_size:
                     path.parent.mkdir(parents=True, exist_ok=True)
                     write_whole(path, archive.read(file))
     except OSError as e:

@@ -4,6 +4,7 @@ from pathlib import Path
 
 from pydantic import Field
 
+from quorate.infra.file_status import is_dir
 from quorate.schemas.base import Frozen, Plugin, canonical, digest
 from quorate.schemas.errors import DataError
 from quorate.workers.data.images import Images, read_folder
@@ -27,10 +28,10 @@ class Shapes(Plugin):
         If several processes ask at once, each draws, and the first folder stays. Raises DataError.
         """
         folder = cache / "shapes" / digest(canonical([generator.version(), self.params.model_dump()]))[:16]
-        if not folder.is_dir():
+        if not is_dir(folder):
             try:
                 generator.write(folder, self.params.per_class, self.params.seed)
             except DataError as e:
-                if not folder.is_dir():  # else another process was faster and drew the same files
+                if not is_dir(folder):  # else another process was faster and drew the same files
                     raise DataError(e.message, hint="QUORATE_CACHE names the folder") from None
         return read_folder(folder)

@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from quorate.infra import blobs
+from quorate.infra.file_status import exists, is_dir, is_file
 from quorate.infra.files import open_regular, store_errors, write_whole
 from quorate.schemas.base import digest
 from quorate.schemas.errors import BlobMissing, StoreError
@@ -74,7 +75,7 @@ class PrivateFiles:
         sha256 = digest(data)
         path = self._path(run, slot.client, sha256)
         with store_errors("cannot write private state"):
-            if self.keep_days is not None and not (self.root / run).exists():
+            if self.keep_days is not None and not exists(self.root / run):
                 _delete_unused_runs(self.root, before=time.time() - self.keep_days * DAY_S)
             path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
             write_whole(path, data)
@@ -84,7 +85,7 @@ class PrivateFiles:
     def find(self, run: str, client: str, sha256: str) -> Tensors:
         """The private state with this id; empty if it is not here. Raises BlobCorrupt, StoreError."""
         path = self._path(run, client, sha256)
-        if not path.is_file():
+        if not is_file(path):
             return {}
         blob = BlobRef(key=f"{OWN}{sha256}", sha256=sha256, size=path.stat().st_size)
         return self.read(run, ClientSlot(client=client, private=Ref(blob=blob)))
@@ -98,7 +99,7 @@ PrivateStore = PrivateBlobs | PrivateFiles
 
 def _delete_unused_runs(root: Path, before: float) -> None:
     """Delete the private state of runs that was last used before that time, and nothing else."""
-    for run in [p for p in root.glob("[!.]*") if p.is_dir()]:  # hidden folders hold the site's records
+    for run in [p for p in root.glob("[!.]*") if is_dir(p)]:  # hidden folders hold the site's records
         files = [p for p in run.glob("*/*.safetensors") if re.fullmatch("[0-9a-f]{64}", p.stem)]
         if files and max(p.stat().st_mtime for p in files) < before:
             for path in files:

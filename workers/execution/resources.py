@@ -15,6 +15,7 @@ import structlog
 import torch
 from pydantic import ValidationError
 
+from quorate.infra.file_status import exists
 from quorate.schemas.base import Choice, canonical
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.experiment import Experiment
@@ -181,7 +182,7 @@ class Resources:
     def _changed(self, owner: Owner) -> Owner | None:
         """The owner after files were moved or deleted; None if all are in their places."""
         listed, tracker = owner.images.paths, self._trackers.get(owner)
-        paths = tracker.find(listed) if tracker else [path if path.exists() else None for path in listed]
+        paths = tracker.find(listed) if tracker else [path if exists(path) else None for path in listed]
         if tuple(paths) == listed:
             return None
         if None in paths:

@@ -16,6 +16,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
+from quorate.infra.file_status import is_file
 from quorate.infra.files import move_once, open_regular, read_whole, write_whole
 from quorate.infra.formats.yaml_files import Document
 from quorate.infra.state import StateStore, claim_name
@@ -214,7 +215,7 @@ def _summaries(files: list[tuple[str, Path]]) -> Iterator[bytes]:
 
 def _files(root: Path) -> Iterator[tuple[str, Path]]:
     """The files under a folder with their relative names, or the one file."""
-    if root.is_file():
+    if is_file(root):
         yield root.name, root
     # Not `folder_walk`: workers of different releases compare their claims in a rolling upgrade, so all must list
     # the same files.

@@ -6,6 +6,7 @@ from pathlib import Path
 
 from pydantic import ValidationError
 
+from quorate.infra.file_status import exists
 from quorate.infra.files import move_once, read_whole, store_errors, write_whole
 from quorate.schemas.base import canonical, digest
 from quorate.schemas.errors import ConfigError
@@ -49,7 +50,7 @@ class Approvals:
 
     def is_approved(self, sha256: str) -> bool:
         """Whether the owner has approved the experiment with this hash."""
-        return self._mark(sha256).exists()
+        return exists(self._mark(sha256))
 
     def is_covered(self, sha256: str) -> bool:
         """As `covers`, for the experiment with this hash."""
@@ -57,11 +58,11 @@ class Approvals:
 
     def is_refused(self, sha256: str) -> bool:
         """As `refuses`, for the experiment with this hash."""
-        return any(self._mark(form, "refused").exists() for form in self._forms(sha256))
+        return any(exists(self._mark(form, "refused")) for form in self._forms(sha256))
 
     def refuses(self, experiment: Experiment) -> bool:
         """Whether the owner has refused the experiment with `use_all_labels` or without. That outweighs an approval."""
-        return any(self._mark(form, "refused").exists() for form in _both_hashes(experiment))
+        return any(exists(self._mark(form, "refused")) for form in _both_hashes(experiment))
 
     def covers(self, experiment: Experiment) -> bool:
         """Whether the owner has approved the experiment with `use_all_labels` or without. See `as_agreed`."""

@@ -13,6 +13,7 @@ from typing import BinaryIO
 from pydantic import ValidationError
 
 from quorate.infra.file_locks import wait_for_lock
+from quorate.infra.file_status import exists
 from quorate.infra.files import NO_WAIT, open_regular, os_errors
 from quorate.schemas.errors import LedgerError, LedgerWithoutLocks
 from quorate.schemas.site_records import SentRecord
@@ -82,7 +83,7 @@ class Ledger:
     def _locked(self) -> Iterator[BinaryIO]:
         hint = f"nothing leaves the site until the worker can write to {self.path}"
         with os_errors(LedgerError, "cannot write the ledger", hint=hint):
-            if not self.path.exists():
+            if not exists(self.path):
                 _create(self.path)
             with os.fdopen(os.open(self.path, os.O_RDWR | os.O_APPEND | NO_WAIT), "r+b") as file:
                 with os_errors(LedgerWithoutLocks, self.path):

@@ -2,6 +2,7 @@
 
 from pathlib import Path
 
+from quorate.infra.file_status import exists, is_file
 from quorate.infra.formats.yaml_files import Document
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import SiteData
@@ -21,11 +22,11 @@ def parse_site(document: Document, path: Path) -> SiteData:
 
 def read_site_file(path: Path | None = None) -> SiteData:
     """The site of a file; by default that of the current folder. Raises ConfigError."""
-    if path is None and not SITE_FILE.exists():
+    if path is None and not exists(SITE_FILE):
         raise ConfigError(f"there is no {SITE_FILE} here", hint="go to the site's folder, or add --data site.yaml")
     return parse_site(Document(path or SITE_FILE), path or SITE_FILE)
 
 
 def site_here(path: Path | None = None) -> SiteData | None:
     """As `read_site_file`, but None if no file is named and the current folder has none."""
-    return read_site_file(path) if path or SITE_FILE.is_file() else None
+    return read_site_file(path) if path or is_file(SITE_FILE) else None

@@ -151,7 +151,7 @@ def is_image(path: Path) -> bool:
     """
     start = b""
     try:
-        if not path.is_file():  # reading a pipe could block forever
+        if not os.path.isfile(path):  # reading a pipe could block forever
             return False
         with path.open("rb") as file:
             start = _start(file)

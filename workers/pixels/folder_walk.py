@@ -9,6 +9,7 @@
 import errno
 import os
 import re
+import stat
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Literal, NamedTuple
@@ -65,9 +66,11 @@ def entries(folder: Path) -> list[os.DirEntry[str]]:
 def is_folder(entry: os.DirEntry[str] | Path) -> bool:
     """Whether this is a folder. Raises FolderError without permission to look, so that no images are missed."""
     try:
-        return entry.is_dir()
+        return stat.S_ISDIR(entry.stat().st_mode) if isinstance(entry, Path) else entry.is_dir()
+    except ValueError:  # a null byte in its name
+        return False
     except OSError as e:
-        if e.errno in (errno.ELOOP, errno.ENOTDIR):  # a broken link
+        if e.errno in (errno.ENOENT, errno.ELOOP, errno.ENOTDIR, errno.EINVAL):  # a broken link, or no valid name
             return False
         raise FolderError(f"cannot read {os.fspath(entry)}: {e.strerror}") from None
 

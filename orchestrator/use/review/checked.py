@@ -9,6 +9,7 @@ from typing import Any
 
 import numpy as np
 
+from quorate.infra.file_status import exists, is_file
 from quorate.infra.formats.tables import open_table
 from quorate.orchestrator.discovery.labelled import Labelled
 from quorate.orchestrator.formatting import counted
@@ -72,7 +73,7 @@ def labels_in(row: Row, labelled: Labelled) -> tuple[str, ...]:
 def check_replaceable(table: Path) -> None:
     """Raises ConfigError for a table that another round could not write again without a loss."""
     header = set(_header(table))
-    if table.exists() and not {CHECKED} <= header <= OWN_COLUMNS:
+    if exists(table) and not {CHECKED} <= header <= OWN_COLUMNS:
         hint = "take those of its page with --apply, name other files with --to, or replace it with --force"
         raise ConfigError(f"{table} exists already, and may hold corrections", hint=hint)
 
@@ -103,7 +104,7 @@ def unused_corrections(labelled: Labelled, source: Path, own_table: Path | None 
     tables = sorted(page.with_suffix(".csv") for folder in folders for page in folder.glob("*.html"))
     listing = Path(str(labelled.data.params.get("file", ""))).resolve()
     used = {listing, (own_table or listing).resolve()}
-    for table in (own for own in tables if own.is_file() and own.resolve() not in used and CHECKED in _header(own)):
+    for table in (own for own in tables if is_file(own) and own.resolve() not in used and CHECKED in _header(own)):
         with suppress(DataError):
             if count := _corrected(labelled, table):
                 cure = f"if its labels are newer, name it in place of {source}, without options for the classes"

@@ -6,6 +6,7 @@ import secrets
 from contextlib import suppress
 from pathlib import Path
 
+from quorate.infra.file_status import exists
 from quorate.infra.formats.safe_csv import without_marks
 from quorate.orchestrator.discovery.labelled import Labelled
 from quorate.orchestrator.formatting import counted, path_text
@@ -44,13 +45,13 @@ def check_unchanged(labelled: Labelled, source: Path, table: Path, saved: Path) 
 
 def check_nothing_lost(labelled: Labelled, table: Path) -> None:
     """Raises ConfigError if a table of these images would lack rows, owners, groups or the split of the present one."""
-    if not table.exists():
+    if not exists(table):
         return
     header, rows = read_rows(table, table.parent)
     places = {file_key(path): place for place, path in enumerate(labelled.images.paths)}
     rows = [row for row in rows if row.cells[1] or header[1] == "labels"]  # the others are left out, and stay
     kept = [(row, places[key]) for row in rows if (key := file_key(row.path)) in places]
-    lost = [row.path for row in rows if file_key(row.path) not in places and (not kept or row.path.exists())]
+    lost = [row.path for row in rows if file_key(row.path) not in places and (not kept or exists(row.path))]
     if lost:
         what = f"{counted(len(lost), 'image')} that this review lacks or cannot read, such as {path_text(lost[0])}"
         raise ConfigError(f"{table} lists {what}", hint=f"delete their rows, {_OTHER_NAME}")

@@ -13,6 +13,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
+from quorate.infra.file_status import exists, is_file
 from quorate.infra.formats.safe_csv import without_marks
 from quorate.orchestrator.discovery.labelled import Labelled
 from quorate.orchestrator.use.review.checked import Row, file_key, labels_in, read_rows
@@ -43,9 +44,9 @@ def newest(table: Path) -> Path:
     Raises ConfigError.
     """
     page, stem, downloads = table.with_suffix(".html"), stem_for(table), _downloads()
-    written = page.stat().st_mtime if page.exists() else 0
+    written = page.stat().st_mtime if exists(page) else 0
     found = [file for folder in (downloads, table.parent, Path()) for file in folder.glob(f"{glob.escape(stem)}*.csv")]
-    if recent := [file for file in found if file.is_file() and file.stat().st_mtime >= written]:
+    if recent := [file for file in found if is_file(file) and file.stat().st_mtime >= written]:
         return max(recent, key=lambda file: file.stat().st_mtime)
     what = f"{found[0]} is older than the page" if found else f"there is no {stem}.csv here or in {downloads}"
     raise ConfigError(what, hint=f"press Save on {page}, or name the file with --saved")

@@ -8,6 +8,7 @@ import zlib
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from pathlib import Path
 
+from quorate.infra.file_status import exists
 from quorate.schemas.errors import StoreError
 
 MMAP_SIZE = 4 * 2**20
@@ -117,7 +118,7 @@ def _make_private(path: Path) -> None:
     would release the locks of this process.
     """
     with contextlib.suppress(OSError):  # SQLite reports what matters
-        if not path.exists():
+        if not exists(path):
             path.touch(mode=0o600, exist_ok=False)
         elif (mode := path.stat().st_mode) & 0o077 and not mode & stat.S_IWGRP:
             path.chmod(mode & 0o700)

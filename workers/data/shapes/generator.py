@@ -9,6 +9,7 @@ import numpy as np
 from numpy.typing import NDArray
 from PIL import Image
 
+from quorate.infra.file_status import is_dir
 from quorate.infra.files import os_errors, whole_folder
 from quorate.schemas.base import digest
 from quorate.schemas.errors import DataError
@@ -37,7 +38,7 @@ def write(out: Path, per_class: int, seed: int) -> int:
     """
     if not 1 <= per_class <= MAX_PER_CLASS:
         raise DataError(f"per_class {per_class} is not between 1 and {MAX_PER_CLASS}")
-    if out.is_dir() and any(out.iterdir()):
+    if is_dir(out) and any(out.iterdir()):
         raise DataError(f"{out} is not empty", hint="name a new folder")
     with os_errors(DataError, f"cannot write images to {out}"), whole_folder(out) as building:
         for style in PAINTERS:
