@@ -7,7 +7,10 @@ value far outside the table is enough for that.
 """
 
 import csv
+import os
 import sys
+import threading
+import time
 from pathlib import Path
 from typing import Any
 
@@ -15,6 +18,8 @@ from python_calamine import CalamineError, CalamineWorkbook, SheetVisibleEnum
 
 MEMORY = 4 * 2**30
 """Bytes of memory for this process, and of each file that it writes."""
+WATCHED_MEMORY = 2 * 2**30
+"""The bytes that it may fill if the system sets no limit. This is less, because a refused sheet really uses them."""
 
 
 def main(workbook: str, folder: str) -> str | None:
@@ -41,7 +46,25 @@ def _limit() -> None:
         return
     for kind in (resource.RLIMIT_AS, resource.RLIMIT_FSIZE):
         _, most = resource.getrlimit(kind)
-        resource.setrlimit(kind, (MEMORY if most == resource.RLIM_INFINITY else min(MEMORY, most), most))
+        try:
+            resource.setrlimit(kind, (MEMORY if most == resource.RLIM_INFINITY else min(MEMORY, most), most))
+        except (ValueError, OSError):  # macOS refuses to limit the address space
+            if kind == resource.RLIMIT_AS:
+                threading.Thread(target=_watch_memory, daemon=True).start()
+
+
+def _watch_memory() -> None:
+    """End the process when it has filled too much memory. The library lets other threads run while it reads."""
+    import resource  # noqa: PLC0415
+
+    unit = 1 if sys.platform == "darwin" else 1024
+    start = now = resource.getrusage(resource.RUSAGE_SELF)
+    # macOS compresses pages when memory is short. They are then not resident, so count the page faults too.
+    while max((now.ru_maxrss - start.ru_maxrss) * unit, now.ru_minflt * resource.getpagesize()) < WATCHED_MEMORY:
+        time.sleep(0.01)
+        now = resource.getrusage(resource.RUSAGE_SELF)
+    os.write(2, b"memory allocation failed\n")
+    os._exit(1)
 
 
 def _write(sheet: Any, path: Path) -> None:

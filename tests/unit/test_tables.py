@@ -3,6 +3,9 @@
 import codecs
 import csv
 import io
+import os
+import subprocess
+import sys
 import tracemalloc
 from collections.abc import Sequence
 from pathlib import Path
@@ -12,11 +15,13 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
+from quorate.infra.formats import workbooks
 from quorate.infra.formats.tables import LARGEST, LONGEST, Table, open_table
 from quorate.infra.formats.text_encoding import text_encoding
 from quorate.schemas.errors import DataError
 from tests.support.workbooks import workbook
 
+SIMULATED_MAC = str(Path(__file__).parents[1] / "support/simulated_mac")
 HEADER = ["path", "label"]
 
 
@@ -83,6 +88,21 @@ def test_a_value_far_outside_the_table_ends_no_process(tmp_path: Path) -> None:
     # As a matrix, which the library makes of it, this sheet has 17 billion cells.
     with pytest.raises(DataError, match="as a workbook: it is too large; a single value far outside"):
         open_table(workbook(tmp_path / "images.xlsx", {"a": [HEADER]}, XFD1048576="x"), _fit)
+
+
+def test_a_workbook_opens_on_a_mac(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("PYTHONPATH", SIMULATED_MAC)
+    assert workbooks.read_sheets(workbook(tmp_path / "images.xlsx", {"a": [["path", 3]]})) == {"a": b"path,3\n"}
+
+
+def test_a_huge_sheet_is_refused_on_a_mac_before_it_is_in_memory(tmp_path: Path) -> None:
+    file = workbook(tmp_path / "images.xlsx", {"a": [HEADER]}, BL1048576="x")  # 2**26 cells of 32 bytes
+    program = "import sys, _workbook; _workbook.WATCHED_MEMORY = 2**27; _workbook.main(*sys.argv[1:])"
+    env = os.environ | {"PYTHONPATH": SIMULATED_MAC}
+    command = [sys.executable, "-c", program, file, tmp_path]
+    done = subprocess.run(command, cwd=Path(workbooks.__file__).parent, env=env, capture_output=True, check=False)
+    assert (done.returncode, done.stderr) == (1, b"memory allocation failed\n")
+    assert not (tmp_path / "0.csv").exists()
 
 
 def test_what_only_looks_like_a_workbook_is_refused(tmp_path: Path) -> None:
