@@ -15,10 +15,10 @@ from urllib.parse import quote, unquote, urlsplit
 from pydantic import SecretStr
 
 from quorate.infra import presigned
-from quorate.infra.file_status import is_file
+from quorate.infra.file_status import is_file, means_absent
 from quorate.infra.files import move_once, open_regular, os_errors, write_whole
 from quorate.schemas.base import digest
-from quorate.schemas.errors import BlobCorrupt, BlobError, BlobExists, BlobMissing, GrantRefused
+from quorate.schemas.errors import BlobCorrupt, BlobError, BlobExists, BlobMissing, GrantRefused, ListingIncomplete
 from quorate.schemas.messages import BlobRef, Grant, Ref, UploadTarget
 
 LOCAL_GRANT_S = 86_400.0
@@ -128,10 +128,15 @@ class FileBlobs:
                 os.unlink(self._path(key))
 
     def keys(self, prefix: str) -> Iterator[str]:
-        """As BlobStore."""
+        """As BlobStore. If a folder cannot be read, it raises ListingIncomplete after the other keys."""
         folder = Path(self._path(prefix.rpartition("/")[0])) if "/" in prefix else self.root
-        names = (p.relative_to(self.root).as_posix() for p in folder.rglob("*") if is_file(p))
+        errors: list[OSError] = []
+        paths = (Path(parent, file) for parent, _, files in os.walk(folder, onerror=errors.append) for file in files)
+        names = (path.relative_to(self.root).as_posix() for path in paths if is_file(path))
         yield from sorted(n for n in names if n.startswith(prefix) and not Path(n).name.startswith("."))
+        for error in errors:
+            if not means_absent(error):
+                raise ListingIncomplete(f"cannot read {error.filename}: {error.strerror}", hint="check its permissions")
 
     def _path(self, key: str) -> str:
         """The file of a key. Not a Path: making one takes longer than opening the file."""

@@ -8,6 +8,7 @@ import errno
 import fnmatch
 import os
 import stat
+from contextlib import suppress
 from pathlib import Path
 
 _ABSENT = (errno.ENOENT, errno.ENOTDIR, errno.ELOOP, errno.EBADF)
@@ -15,9 +16,9 @@ _ABSENT_ON_WINDOWS = (21, 123, 1921)
 """A drive that is not ready, an invalid name, and a link to itself."""
 
 
-def exists(path: Path) -> bool:
-    """Whether anything is there. A broken link leads to nothing."""
-    return _mode(path) is not None
+def exists(path: Path, *, follow_symlinks: bool = True) -> bool:
+    """Whether anything is there. A broken link counts only if links are not followed."""
+    return _mode(path, follow_symlinks=follow_symlinks) is not None
 
 
 def is_dir(path: Path) -> bool:
@@ -32,23 +33,23 @@ def is_file(path: Path) -> bool:
 
 def matching(folder: Path, pattern: str) -> list[Path]:
     """The entries of a folder whose names match, sorted. A missing folder has none."""
-    try:
-        return [folder / name for name in sorted(fnmatch.filter(os.listdir(folder), pattern))]
-    except OSError as e:
-        _raise_unless_absent(e)
+    with suppress(FileNotFoundError):  # another process may delete it
+        names = os.listdir(folder) if is_dir(folder) else []
+        return [folder / name for name in sorted(fnmatch.filter(names, pattern))]
     return []
 
 
-def _mode(path: Path) -> int | None:
+def means_absent(error: OSError) -> bool:
+    """Whether the error says that nothing is at the path."""
+    return error.errno in _ABSENT or getattr(error, "winerror", None) in _ABSENT_ON_WINDOWS
+
+
+def _mode(path: Path, *, follow_symlinks: bool = True) -> int | None:
     try:
-        return path.stat().st_mode
+        return os.stat(path, follow_symlinks=follow_symlinks).st_mode
     except OSError as e:
-        _raise_unless_absent(e)
+        if not means_absent(e):
+            raise
     except ValueError:  # a null byte in its name
         pass
     return None
-
-
-def _raise_unless_absent(error: OSError) -> None:
-    if error.errno not in _ABSENT and getattr(error, "winerror", None) not in _ABSENT_ON_WINDOWS:
-        raise error

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import IO, Literal, Protocol
 
 from quorate.infra.file_locks import locked
-from quorate.infra.file_status import exists
+from quorate.infra.file_status import exists, matching
 from quorate.infra.files import NO_WAIT, open_regular, store_errors, write_whole
 
 Answer = Literal["mine", "missing", "taken"]
@@ -131,7 +131,7 @@ class FileState:
     def forget(self, run: str) -> None:
         """As StateStore."""
         with store_errors(self.root):
-            for path in self.root.glob(f"{run}@*"):
+            for path in matching(self.root, f"{run}@*"):
                 path.unlink(missing_ok=True)
             self._path(f"{run}.json").unlink(missing_ok=True)
 

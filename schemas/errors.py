@@ -79,6 +79,10 @@ class GrantRefused(BlobError):
     """The store refused a grant: expired, another key or another method."""
 
 
+class ListingIncomplete(BlobError):
+    """A folder of the store cannot be read, so its keys are unknown."""
+
+
 class BlobUnavailable(BlobError):
     """The object store does not answer, or is not ready. A retry may succeed."""
 

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from quorate.infra.disk_space import room_if_full
-from quorate.infra.file_status import exists
+from quorate.infra.file_status import exists, matching
 from quorate.infra.local.local_servers import WEED_FILE
 from quorate.infra.local.weed_volumes import BUCKET, RunningWeed, erase_deleted
 from quorate.infra.settings import Settings
@@ -71,6 +71,6 @@ def has_own_store(folder: Path = UP_FOLDER) -> bool:
 
 def _empty(folder: Path) -> None:
     """Delete what a folder holds now. MinIO may be doing the same."""
-    for path in list(folder.glob("*")):
+    for path in matching(folder, "*"):
         shutil.rmtree(path, ignore_errors=True)
         path.unlink(missing_ok=True)  # a file; or it raises, because the folder has stayed

@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import BinaryIO
 
 from quorate.infra.bus import LONGEST_S
-from quorate.infra.file_status import exists
+from quorate.infra.file_status import exists, matching
 from quorate.infra.local.weed_shell import Shell, weed_shell
 from quorate.infra.server_readiness import Notify, ignore
 from quorate.schemas.base import Frozen
@@ -51,7 +51,7 @@ def erase_deleted(data: Path, weed: RunningWeed, *, has_writers: bool, now: floa
     that starts later keeps its chunks.
     """
     safe = max(weed.started, now - LONGEST_S) if has_writers else now
-    volumes = {int(file.stem.rpartition("_")[2]): file for file in sorted(data.glob(f"{BUCKET}_*.dat"))}
+    volumes = {int(file.stem.rpartition("_")[2]): file for file in matching(data, f"{BUCKET}_*.dat")}
     if not volumes:
         return
     with weed_shell(weed.program, weed.master, weed.filer) as shell:
@@ -73,7 +73,7 @@ def repair_volumes(data: Path, notify: Notify = ignore) -> None:
     notify: gets one line if bytes were cut.
     """
     _finish_compactions(data)
-    sizes = {volume: volume.stat().st_size for volume in sorted(data.glob(f"{BUCKET}_*.dat"))}
+    sizes = {volume: volume.stat().st_size for volume in matching(data, f"{BUCKET}_*.dat")}
     for volume in sizes:
         if exists(volume.with_suffix(".idx")) and not exists(volume.with_suffix(".cpc")):
             _cut_unanswered_write(volume)
@@ -84,14 +84,14 @@ def repair_volumes(data: Path, notify: Notify = ignore) -> None:
 
 def _finish_compactions(data: Path) -> None:
     """Before 4.34, SeaweedFS would read a new volume by its old index. Later ones leave a `.cpc`, and repair that."""
-    for index in data.glob("*.cpx"):
+    for index in matching(data, "*.cpx"):
         if exists(index.with_suffix(".cpc")):
             continue
         if exists(index.with_suffix(".cpd")) or _index_fits(index.with_suffix(".dat")):
             index.unlink()
         else:
             index.replace(index.with_suffix(".idx"))
-    for copy in data.glob("*.cpd"):
+    for copy in matching(data, "*.cpd"):
         if not exists(copy.with_suffix(".cpc")):
             copy.unlink()
 

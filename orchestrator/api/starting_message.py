@@ -50,7 +50,7 @@ def _read(path: Path) -> dict[str, Any]:
     try:
         return read_mapping(path)
     except ConfigError as e:
-        if os.path.isfile(path):  # unlike Path.is_file it accepts any name
+        if os.path.isfile(path):  # it accepts any name
             raise
         raise ConfigError(e.message, hint=_suggestion(path)) from None
 

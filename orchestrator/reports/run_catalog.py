@@ -28,7 +28,15 @@ from quorate.orchestrator.storage.lease import LEASE_S
 from quorate.orchestrator.storage.more_versions import is_resumable
 from quorate.orchestrator.storage.outages import warn_once
 from quorate.orchestrator.storage.run_folder import FOLDER, REPORT, read_report
-from quorate.schemas.errors import BlobError, BlobMissing, BlobUnavailable, ConfigError, SettingsError, StoreError
+from quorate.schemas.errors import (
+    BlobError,
+    BlobMissing,
+    BlobUnavailable,
+    ConfigError,
+    ListingIncomplete,
+    SettingsError,
+    StoreError,
+)
 from quorate.schemas.evaluations import mean
 from quorate.schemas.report import Report
 from quorate.schemas.run_records import Commit, Event
@@ -57,9 +65,10 @@ class RunCatalog:
         """The names of all runs, sorted. Raises BlobError if the store does not answer and `runs/` is empty too."""
         finished, stored = {path.parent.name for path in FOLDER.glob("[!.]*/report.json")}, set[str]()
         try:
-            stored = {
-                m[1] for key in self.blobs.keys("runs/") if (m := re.match(r"runs/([^/]+)/experiment\.json$", key))
-            }
+            for key in self.blobs.keys("runs/"):
+                stored.update(re.findall(r"^runs/([^/]+)/experiment\.json$", key))
+        except ListingIncomplete as e:
+            self.problem = str(e)
         except BlobUnavailable as e:
             if not finished:
                 raise

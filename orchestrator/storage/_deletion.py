@@ -13,13 +13,13 @@ from pathlib import Path
 
 from quorate.infra._removal import files_in, is_folder, remove_empty_folders
 from quorate.infra.blobs import BlobStore, FileBlobs
-from quorate.infra.file_status import exists
+from quorate.infra.file_status import exists, matching
 from quorate.infra.runtime import Runtime
 from quorate.orchestrator.storage import keys, run_folder
 from quorate.orchestrator.storage.journal import FILE as JOURNAL
 from quorate.orchestrator.storage.lease import Lease, LeasedBlobs
 from quorate.schemas._trust import examples_file
-from quorate.schemas.errors import BlobError, ConfigError, LeaseLost, StoreError
+from quorate.schemas.errors import BlobError, ConfigError, LeaseLost, ListingIncomplete, StoreError
 from quorate.workers.governance import _run_files
 from quorate.workers.governance.kept_results import KeptResults
 
@@ -47,10 +47,10 @@ class Files:
 
 def result_folders(run: str) -> Iterator[Files]:
     """The copies of single versions in `runs/`, and the result. A folder that Quorate did not write is neither."""
-    for folder in sorted(run_folder.FOLDER.glob(f"{run}@*")):
-        if re.fullmatch(r"\d+", folder.name.partition("@")[2]) and os.path.lexists(folder / JOURNAL):
+    for folder in matching(run_folder.FOLDER, f"{run}@*"):
+        if re.fullmatch(r"\d+", folder.name.partition("@")[2]) and exists(folder / JOURNAL, follow_symlinks=False):
             yield Files.at("a copy of one version", folder, last=JOURNAL)
-    for folder in sorted(run_folder.FOLDER.glob(f".{run}-{'[0-9a-f]' * 12}")):  # see `whole_folder`
+    for folder in matching(run_folder.FOLDER, f".{run}-{'[0-9a-f]' * 12}"):  # see `whole_folder`
         yield Files.at("a result whose writing was interrupted", folder)
     if has_result(run):
         yield Files.at("the model, the report and the journal", run_folder.FOLDER / run, last=run_folder.REPORT)
@@ -58,7 +58,7 @@ def result_folders(run: str) -> Iterator[Files]:
 
 def has_result(run: str) -> bool:
     """Whether `runs/` has the folder of this run."""
-    return os.path.lexists(run_folder.FOLDER / run / run_folder.REPORT)
+    return exists(run_folder.FOLDER / run / run_folder.REPORT, follow_symlinks=False)
 
 
 def site_files(private: Path, run: str, *, keep_result: bool) -> Iterator[Files]:
@@ -81,7 +81,9 @@ def stored_keys(blobs: BlobStore, run: str) -> list[str]:
 
 def unfinished_runs(blobs: BlobStore) -> list[str]:
     """The runs in the store that have not ended. Raises BlobError."""
-    stored = set(blobs.keys("runs/"))
+    stored = set[str]()
+    with suppress(ListingIncomplete):  # another user's run must not prevent a deletion
+        stored.update(blobs.keys("runs/"))
     names = sorted({key.split("/")[1] for key in stored})
     return [name for name in names if keys.experiment(name) in stored and keys.final(name) not in stored]
 

@@ -164,12 +164,32 @@ def synchronous(module: str, source: str) -> list[str]:
     return [f"{module}.{n.name}" for n in _nodes(source) if isinstance(n, ast.AsyncFunctionDef)]
 
 
+def unreadable_is_not_absent(module: str, source: str) -> list[str]:
+    """Methods of `Path` that hide errors since Python 3.14. Use `infra.file_status`, or `os.path` to ignore errors."""
+    if _within(module, ("workers.models", "orchestrator.export", "infra.local.forked_process")):
+        return []
+    calls = re.finditer(
+        r"(?<!job)(?<!self)(?<!entry)\.(exists|is_dir|is_file)\(\)|Path\.(exists|is_dir|is_file)", source
+    )
+    return [call[0] for call in calls]  # a job of the service and an entry of `os.scandir` are not paths
+
+
 def _within(module: str, homes: tuple[str, ...]) -> bool:
     return any(f"{module}.".startswith(f"{home}.") for home in homes)
 
 
 Rule = Callable[[str, str], list[str]]
-RULES: tuple[Rule, ...] = (leftwards, between_folders, towards_pixels, at_home, lazily, alone, short, synchronous)
+RULES: tuple[Rule, ...] = (
+    leftwards,
+    between_folders,
+    towards_pixels,
+    at_home,
+    lazily,
+    alone,
+    short,
+    synchronous,
+    unreadable_is_not_absent,
+)
 
 
 @pytest.mark.parametrize("rule", RULES, ids=lambda rule: rule.__name__)
@@ -207,6 +227,8 @@ def test_every_module_keeps_the_rule(rule: Rule) -> None:
         (short, "infra.blobs", "def f():\n" + "    a = 1\n" * 40),
         (short, "infra.blobs", "class A:\n    async def f(self):\n" + "        a = 1\n" * 40),
         (synchronous, "infra.blobs", "async def f(): ..."),
+        (unreadable_is_not_absent, "infra.blobs", "(root / key).exists()"),
+        (unreadable_is_not_absent, "infra.blobs", "filter(Path.is_dir, owners)"),
     ],
 )
 def test_a_rule_catches_what_it_forbids(rule: Rule, module: str, source: str) -> None:

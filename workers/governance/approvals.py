@@ -6,7 +6,7 @@ from pathlib import Path
 
 from pydantic import ValidationError
 
-from quorate.infra.file_status import exists
+from quorate.infra.file_status import exists, matching
 from quorate.infra.files import move_once, read_whole, store_errors, write_whole
 from quorate.schemas.base import canonical, digest
 from quorate.schemas.errors import ConfigError
@@ -78,7 +78,7 @@ class Approvals:
 
     def requests(self) -> dict[str, ApprovalRequest]:
         """All experiments that were asked for, by hash, oldest first. Raises ConfigError."""
-        found = sorted(map(_read, self.folder.glob("*.json")), key=lambda request: request.time)
+        found = sorted(map(_read, matching(self.folder, "*.json")), key=lambda request: request.time)
         return {experiment_hash(request.experiment): request for request in found}
 
     def approve(self, sha256: str) -> None:

@@ -10,6 +10,7 @@ from pathlib import Path
 
 from pydantic import ValidationError
 
+from quorate.infra.file_status import matching
 from quorate.infra.files import store_errors, write_whole
 from quorate.infra.safetensors_header import read_metadata
 from quorate.schemas.base import NAME, digest
@@ -35,11 +36,11 @@ class KeptResults:
 
     def runs(self) -> list[str]:
         """The names of the runs with a result, sorted."""
-        return sorted(folder.name for folder in self.folder.glob("*") if self.versions(folder.name))
+        return sorted(folder.name for folder in matching(self.folder, "*") if self.versions(folder.name))
 
     def versions(self, run: str) -> list[int]:
         """The versions of a run that are here, oldest first."""
-        files = (self.folder / run).glob("*.safetensors") if re.fullmatch(NAME, run) else ()
+        files = matching(self.folder / run, "*.safetensors") if re.fullmatch(NAME, run) else ()
         return sorted({int(found[1]) for file in files if (found := re.fullmatch(r"(\d+)-\w+", file.stem))})
 
     def read(self, run: str, version: int) -> dict[Path, KeptEvaluation]:
@@ -70,7 +71,7 @@ class KeptResults:
         return False
 
     def _files(self, run: str, version: int) -> list[Path]:
-        return sorted((self.folder / run).glob(f"{version}-*.safetensors"))
+        return matching(self.folder / run, f"{version}-*.safetensors")
 
 
 def _contradicts(old: KeptEvaluation, new: KeptEvaluation) -> bool:
