@@ -9,6 +9,7 @@ from quorate.orchestrator.monitoring.progress_display import ProgressDisplay
 from quorate.schemas.base import canonical
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.run_records import Event
+from tests.support.capabilities import needs_raw_names
 from tests.support.embedded import run
 from tests.support.toys import experiment, paint
 
@@ -80,6 +81,7 @@ def test_one_class_alone_ends_the_run_with_the_reason(tmp_path: Path) -> None:
     assert report.status == "failed" and "the sites have 1 class, at least 2 are needed" in report.reason
 
 
+@needs_raw_names
 def test_a_file_name_that_is_no_text_is_told_as_any_other(tmp_path: Path) -> None:
     root = paint(tmp_path / "i", domains=("a", "b"))
     bad = Path(str(root / "a/blue") + "/caf\udce9.png")

@@ -9,6 +9,7 @@ from PIL import Image
 
 from quorate.orchestrator.api import findings
 from quorate.orchestrator.cli.app import quorate
+from tests.support.capabilities import needs_raw_names
 from tests.support.toys import paint
 
 
@@ -85,6 +86,7 @@ def test_folders_that_nobody_shares_out_get_the_partition_as_a_hint(
     assert _check(capsys, "e.yaml", "data.partition={name: by_domain, params: {clients_per_domain: 2}}", *wide)[0] == 0
 
 
+@needs_raw_names
 def test_a_file_that_is_left_out_is_named_whatever_its_name_is(here: Path, capsys: pytest.CaptureFixture[str]) -> None:
     (here / "images" / "flat" / "blue" / b"K\xfcste\x1b[2J.png".decode(errors="surrogateescape")).write_bytes(
         b"no image"

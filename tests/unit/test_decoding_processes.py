@@ -14,6 +14,7 @@ from PIL import Image
 from quorate.schemas.errors import DataError
 from quorate.workers.pixels.decoding_processes import DecodingProcesses, read_resized
 from quorate.workers.pixels.image_transform import ImageTransform
+from tests.support.capabilities import can_create, needs_proc
 from tests.support.odd_images import png
 
 TRANSFORM = ImageTransform(24, False, "bicubic", (0.5,) * 3, (0.25,) * 3)
@@ -32,7 +33,8 @@ def same(path: Path, processes: DecodingProcesses) -> bool:
 
 
 def test_the_pixels_are_the_same_and_the_process_ends_with_the_context(tmp_path: Path, photo: Path) -> None:
-    deep = tmp_path / "sixteen bits \udcff.png"  # a name that is not text
+    name = "sixteen bits \udcff.png"  # it is not text
+    deep = tmp_path / (name if can_create(name) else "sixteen bits.png")
     deep.write_bytes(png(np.arange(1600, dtype=np.uint16).reshape(40, 40) * 40))
     with DecodingProcesses() as processes:
         assert same(photo, processes) and same(deep, processes)
@@ -61,7 +63,7 @@ def test_if_a_process_is_killed_the_file_is_named_and_the_next_one_is_read(photo
         assert same(photo, processes)
 
 
-@pytest.mark.parametrize("program", ["/absent/python", "/bin/true"])
+@pytest.mark.parametrize("program", ["/absent/python", "true"])
 def test_where_no_process_can_start_the_image_is_decoded_here(
     photo: Path, monkeypatch: pytest.MonkeyPatch, program: str
 ) -> None:
@@ -91,7 +93,7 @@ sys.stdin.readline()
 """
 
 
-@pytest.mark.skipif(not Path("/proc/self").exists(), reason="looks for the process in /proc")
+@needs_proc
 def test_if_the_program_is_killed_its_processes_end(photo: Path) -> None:
     environment = os.environ | {"PYTHONPATH": str(Path(__file__).parents[2])}
     with subprocess.Popen(

@@ -26,6 +26,7 @@ from quorate.workers.data.feature_cache.sqlite_store import SqliteStore
 from quorate.workers.data.features import Features
 from quorate.workers.pixels.image_files import decode, read
 from quorate.workers.plugins import load
+from tests.support.capabilities import needs_proc
 from tests.support.odd_images import picture, png, saved
 from tests.support.toys import ToyBackbone, paint
 
@@ -354,7 +355,7 @@ def test_a_shelf_that_cannot_be_written_is_a_store_error(tmp_path: Path) -> None
         SqliteStore(tmp_path / "file" / "x.sqlite").write({"k": b"v"})
 
 
-@pytest.mark.skipif(not Path("/proc/self/maps").exists(), reason="only Linux tells what is mapped")
+@needs_proc
 def test_features_are_read_from_mapped_memory(tmp_path: Path) -> None:
     shelf = SqliteStore(tmp_path / "features.sqlite")
     shelf.write({str(i): bytes(1000) for i in range(1000)})

@@ -1,4 +1,3 @@
-import contextlib
 import io
 import os
 import re
@@ -6,7 +5,7 @@ import tempfile
 import unicodedata
 import warnings
 import zlib
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from pathlib import Path
 
 import numpy as np
@@ -19,6 +18,7 @@ from quorate.schemas.errors import DataError
 from quorate.workers.data.images import read_folder
 from quorate.workers.pixels.decoding import MAX_FILE_SIZE, MAX_HEADER_READS, MAX_HEADER_SIZE, MAX_READS
 from quorate.workers.pixels.image_files import decode, read
+from tests.support.capabilities import as_nobody, needs_raw_names
 
 
 def _save(path: Path) -> Path:
@@ -109,7 +109,9 @@ def test_one_name_from_a_mac_and_from_a_pc_is_one_class_and_one_domain(tmp_path:
     assert images.domains == ("S\u00fcd", "S\u00fcd", "ice cream")
 
 
-@pytest.mark.parametrize("name", [b"caf\xe9", b"a\x1b[31m", b"two\nlines", b"\xe2\x80\xaegnp"])
+@pytest.mark.parametrize(
+    "name", [pytest.param(b"caf\xe9", marks=needs_raw_names), b"a\x1b[31m", b"two\nlines", b"\xe2\x80\xaegnp"]
+)
 @pytest.mark.parametrize("level", ["domain", "class"])
 def test_a_folder_whose_name_cannot_be_shown_is_refused(tmp_path: Path, name: bytes, level: str) -> None:
     folder = os.fsencode(tmp_path) + (b"/" + name + b"/cat" if level == "domain" else b"/d/" + name)
@@ -270,19 +272,6 @@ def test_what_is_no_file_to_read_never_hangs(tmp_path: Path, make: Callable[[Pat
     assert read_folder(tmp_path, "skip").skipped == (bad,)
 
 
-@contextlib.contextmanager
-def _as_nobody() -> Iterator[None]:
-    """Root may read everything, and tests may run as root: here it is somebody else."""
-    if os.geteuid():
-        yield
-        return
-    os.seteuid(65534)
-    try:
-        yield
-    finally:
-        os.seteuid(0)
-
-
 def test_a_file_that_one_may_not_read_is_named_or_left_out() -> None:
     with tempfile.TemporaryDirectory() as folder:  # one that anybody may enter, whatever the umask
         root = Path(folder)
@@ -291,18 +280,18 @@ def test_a_file_that_one_may_not_read_is_named_or_left_out() -> None:
             entered.chmod(0o755)
         closed = _save(root / "a/cat/2.png")
         closed.chmod(0)
-        with _as_nobody():
+        with as_nobody():
             with pytest.raises(DataError, match=f"cannot read {closed}: Permission denied"):
                 read_folder(root)
             assert read_folder(root, "skip").skipped == (closed,)
         (root / "a/cat").chmod(0)
-        with _as_nobody(), pytest.raises(DataError, match=f"cannot read folder {root / 'a/cat'}: Permission denied"):
+        with as_nobody(), pytest.raises(DataError, match=f"cannot read folder {root / 'a/cat'}: Permission denied"):
             read_folder(root, "skip")
         (root / "a/cat").chmod(0o755)
         (root / "b").symlink_to(root / ".locked/b")  # a domain that lies where one may not look
         (root / ".locked/b").mkdir(parents=True)
         (root / ".locked").chmod(0)
-        with _as_nobody(), pytest.raises(DataError, match=f"cannot read {root / 'b'}: Permission denied"):
+        with as_nobody(), pytest.raises(DataError, match=f"cannot read {root / 'b'}: Permission denied"):
             read_folder(root, "skip")
         (root / ".locked").chmod(0o755)
 

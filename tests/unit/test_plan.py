@@ -20,6 +20,7 @@ from quorate.schemas.experiment import Experiment, SiteData
 from quorate.schemas.validation_errors import parse
 from quorate.workers.method import Traits
 from quorate.workers.tensors import Tensors
+from tests.support.capabilities import needs_raw_names
 from tests.support.exact_method import Exact
 
 MINIMAL = "name: demo\ndata: {name: shapes}\nmethod: {name: fedclip}\n"
@@ -428,6 +429,7 @@ def test_relative_paths_count_from_the_file(write: Any, tmp_path: Path) -> None:
     assert read_experiment(write(text), ["data.params.root=/srv/photos"]).data.params["root"] == "/srv/photos"  # type: ignore[union-attr]
 
 
+@needs_raw_names
 def test_a_folder_whose_name_is_no_text_is_refused_in_one_line(tmp_path: Path) -> None:
     folder = tmp_path / os.fsdecode(b"K\xf6ln")
     folder.mkdir()

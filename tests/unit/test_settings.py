@@ -7,6 +7,7 @@ from quorate.infra.blobs import FileBlobs
 from quorate.infra.runtime import connect
 from quorate.infra.settings import Settings, folder, read
 from quorate.schemas.errors import SettingsError
+from tests.support.capabilities import needs_proc
 
 
 @pytest.fixture(autouse=True)
@@ -197,6 +198,7 @@ def test_a_secret_file_that_cannot_be_read_is_named(
         read()
 
 
+@needs_proc
 def test_a_secret_file_without_an_end_is_read_no_further_than_the_limit(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("QUORATE_S3_SECRET_KEY_FILE", "/dev/zero")
     limit = resource.getrlimit(resource.RLIMIT_AS)
