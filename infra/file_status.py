@@ -39,6 +39,11 @@ def matching(folder: Path, pattern: str) -> list[Path]:
     return []
 
 
+def resolve(path: Path) -> Path:
+    """The absolute path without links. Before Python 3.13, that method of `Path` raises RuntimeError for a loop."""
+    return Path(os.path.realpath(path))
+
+
 def means_absent(error: OSError) -> bool:
     """Whether the error says that nothing is at the path."""
     return error.errno in _ABSENT or getattr(error, "winerror", None) in _ABSENT_ON_WINDOWS

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any
 import yaml
 
 from quorate.infra import logs, settings
+from quorate.infra.file_status import resolve
 from quorate.infra.formats.yaml_files import Document
 from quorate.infra.settings import require_extra
 from quorate.orchestrator.api.comparison import Comparison
@@ -172,7 +173,7 @@ def compare(runs: str | Path | Result | Iterable[str | Path | Result]) -> Compar
         raise ConfigError("a comparison is of last versions", hint="pass the results without .best")
     folders: dict[str, Path] = {}
     for result in results:
-        if (first := folders.setdefault(result.details.run, result.folder)).resolve() != result.folder.resolve():
+        if resolve(first := folders.setdefault(result.details.run, result.folder)) != resolve(result.folder):
             raise ConfigError(
                 f"{first} and {result.folder} are both called {result.name}", hint="give each run its own name"
             )

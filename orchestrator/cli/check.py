@@ -15,6 +15,7 @@ import yaml
 
 from quorate.infra import logs, proxy, settings
 from quorate.infra.access.signatures import POOL
+from quorate.infra.file_status import resolve
 from quorate.infra.formats.yaml_files import read_mapping
 from quorate.infra.libraries import loading_torch
 from quorate.infra.runtime import connect_worker
@@ -103,7 +104,7 @@ def _next_step(path: Path, credentials: Invitation | None, environment: Settings
         member = (current_worker_key() or "").partition(":")[0]
         name = "NAME" if member in ("", POOL) else member
         return Step("join", f"quorate worker --site {name} --data {shlex.quote(str(path))}")
-    steps = [] if path.parent.resolve() == Path.cwd() else [f"cd {shlex.quote(str(path.parent))}"]
+    steps = [] if resolve(path.parent) == Path.cwd() else [f"cd {shlex.quote(str(path.parent))}"]
     command = " && ".join([*steps, "quorate join" if credentials else "quorate join INVITATION"])
     if path.name != SITE_FILE.name:
         command = f"rename the file to {SITE_FILE}, then {command}"

@@ -12,7 +12,7 @@ import click
 
 from quorate.infra import logs, proxy, settings
 from quorate.infra.access.worker_stores import SiteState
-from quorate.infra.file_status import exists
+from quorate.infra.file_status import exists, resolve
 from quorate.infra.files import write_whole
 from quorate.infra.local.local_servers import refuse_windows
 from quorate.infra.sites import joining
@@ -108,7 +108,7 @@ def _check_same_images(images: Path) -> None:
     from quorate.workers.execution.site import read_site  # noqa: PLC0415
 
     paths = [Path(value) for value in read_site(SITE_FILE).data.params.values() if isinstance(value, str | Path)]
-    if not any(path.is_absolute() and path.resolve().is_relative_to(images.resolve()) for path in paths):
+    if not any(path.is_absolute() and resolve(path).is_relative_to(resolve(images)) for path in paths):
         hint = f"leave out {images}, or replace the file: quorate init --site --force {images}"
         raise ConfigError(f"{SITE_FILE} exists, and names other images than {images}", hint=hint)
 

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from quorate.infra.file_status import is_dir
+from quorate.infra.file_status import is_dir, resolve
 from quorate.orchestrator.discovery.confirmation import Confirmation
 from quorate.orchestrator.discovery.data_warnings import share_no_class
 from quorate.orchestrator.discovery.decision import Decision, DoubtfulReading, decide
@@ -158,7 +158,7 @@ def _classes_or_patients(decision: Decision) -> DoubtfulReading:
 
 def run_name(folder: Path) -> str:
     """The name of a folder, or of a table without its extension, as the name of an experiment."""
-    name = folder.resolve().name if is_dir(folder) else folder.resolve().stem
+    name = resolve(folder).name if is_dir(folder) else resolve(folder).stem
     return re.sub(r"[^a-zA-Z0-9_.-]+", "-", name).strip("-_.")[:40] or "mine"
 
 

@@ -6,6 +6,7 @@ from itertools import takewhile
 from pathlib import Path
 
 import quorate
+from quorate.infra.file_status import resolve
 
 NAMES = {"pacs_hub": "pacs", "pacs": "pacs_folder"}
 """Experiments that are not called like their file."""
@@ -13,7 +14,7 @@ NAMES = {"pacs_hub": "pacs", "pacs": "pacs_folder"}
 
 def shipped_files() -> dict[str, Path]:
     """The file of each experiment, by its name."""
-    files = (file.resolve() for folder in quorate.__path__ for file in Path(folder).glob("experiments/*.yaml"))
+    files = (resolve(file) for folder in quorate.__path__ for file in Path(folder).glob("experiments/*.yaml"))
     return dict(sorted((NAMES.get(file.stem, file.stem), file) for file in files))
 
 

@@ -6,6 +6,7 @@ The copy has other bytes than the run's weights, and so another fingerprint. The
 from pathlib import Path
 
 from quorate.infra import files
+from quorate.infra.file_status import resolve
 from quorate.schemas.adapter import AdapterFacts
 from quorate.schemas.base import Choice, Frozen, Sha256
 from quorate.workers.inference.adapter_file import Adapter
@@ -35,7 +36,7 @@ def record(facts: AdapterFacts, export: Path) -> None:
 
 def on_copy(adapter: Adapter, folder: Path) -> Adapter | None:
     """The adapter on the copy of its backbone; None if its folder is not part of an export with one."""
-    folder = folder.resolve()
+    folder = resolve(folder)
     for export in (folder, *folder.parents[:2]):  # also for visitors/ and clients/OWNER/
         try:
             both = Fingerprints.model_validate_json(files.read_whole(export / RECORD, LARGEST))

@@ -165,11 +165,11 @@ def synchronous(module: str, source: str) -> list[str]:
 
 
 def unreadable_is_not_absent(module: str, source: str) -> list[str]:
-    """Methods of `Path` that hide errors since Python 3.14. Use `infra.file_status`, or `os.path` to ignore errors."""
+    """Methods of `Path` that differ between Pythons. Use `infra.file_status`, or `os.path` to ignore errors."""
     if _within(module, ("workers.models", "orchestrator.export", "infra.local.forked_process")):
         return []
     calls = re.finditer(
-        r"(?<!job)(?<!self)(?<!entry)\.(exists|is_dir|is_file)\(\)|Path\.(exists|is_dir|is_file)", source
+        r"(?<!job)(?<!self)(?<!entry)\.(exists|is_dir|is_file|resolve)\(\)|Path\.(exists|is_dir|is_file)", source
     )
     return [call[0] for call in calls]  # a job of the service and an entry of `os.scandir` are not paths
 

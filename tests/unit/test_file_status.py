@@ -13,6 +13,7 @@ from quorate.infra.blobs import FileBlobs
 from quorate.infra.file_status import exists, is_dir, is_file, matching
 from quorate.infra.local.own_servers import OwnServers
 from quorate.infra.local.weed_volumes import repair_volumes
+from quorate.orchestrator.cli.app import quorate
 from quorate.orchestrator.reports.run_catalog import RunCatalog
 from quorate.orchestrator.storage._deletion import has_result, result_folders, stored_keys, unfinished_runs
 from quorate.schemas.errors import BlobError, DataError
@@ -62,6 +63,12 @@ def test_an_owner_behind_a_link_into_a_locked_folder_is_not_left_out() -> None:
     Path("owner").symlink_to("vault/owner")
     with locked("vault"), pytest.raises(DataError, match="cannot read owner: Permission denied"):
         is_folder(Path("owner"))
+
+
+def test_a_link_to_itself_is_refused_as_a_mistake() -> None:
+    Path("loop").symlink_to("loop")
+    with pytest.raises(DataError, match="loop"):
+        quorate(["init", "loop"], standalone_mode=False)
 
 
 QUESTIONS = {

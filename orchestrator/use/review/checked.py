@@ -9,7 +9,7 @@ from typing import Any
 
 import numpy as np
 
-from quorate.infra.file_status import exists, is_file
+from quorate.infra.file_status import exists, is_file, resolve
 from quorate.infra.formats.tables import open_table
 from quorate.orchestrator.discovery.labelled import Labelled
 from quorate.orchestrator.formatting import counted
@@ -88,7 +88,7 @@ def progress_of(labelled: Labelled, table: Path | None) -> Progress:
     checked = frozenset(file_key(row.path) for row in rows if row.cells[header.index(CHECKED)])
     is_single = labelled.images.objective == "single_label"
     left_out = tuple(row.path for row in rows if is_single and not row.cells[1])
-    if file.resolve() != listing.resolve():
+    if resolve(file) != resolve(listing):
         labelled = _relabelled(labelled, rows, file)
     elif file == table and "client" not in header and not (labelled.site or labelled.experiment):
         labelled = replace(labelled, images=replace(labelled.images, clients=()))  # guessed from the table's paths
@@ -100,11 +100,11 @@ def unused_corrections(labelled: Labelled, source: Path, own_table: Path | None 
 
     own_table: that of the running review.
     """
-    folders = {Path.cwd(), source.expanduser().resolve().parent}
+    folders = {Path.cwd(), resolve(source.expanduser()).parent}
     tables = sorted(page.with_suffix(".csv") for folder in folders for page in folder.glob("*.html"))
-    listing = Path(str(labelled.data.params.get("file", ""))).resolve()
-    used = {listing, (own_table or listing).resolve()}
-    for table in (own for own in tables if is_file(own) and own.resolve() not in used and CHECKED in _header(own)):
+    listing = resolve(Path(str(labelled.data.params.get("file", ""))))
+    used = {listing, resolve(own_table or listing)}
+    for table in (own for own in tables if is_file(own) and resolve(own) not in used and CHECKED in _header(own)):
         with suppress(DataError):
             if count := _corrected(labelled, table):
                 cure = f"if its labels are newer, name it in place of {source}, without options for the classes"

@@ -4,6 +4,7 @@ import os
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from pathlib import Path
 
+from quorate.infra.file_status import resolve
 from quorate.infra.formats.safe_csv import BYTE_ORDER_MARK, Cell, csv_line
 from quorate.orchestrator.discovery.labelled import Labelled
 from quorate.schemas._suspect import Suspect
@@ -106,4 +107,4 @@ def path_cell(path: Path, folder: Path) -> str:
 def _way(start: Path, folder: Path) -> str:
     """The relative path of a folder. It keeps links, unless `..` after a link would lead elsewhere."""
     way = os.path.relpath(folder, start)
-    return way if (start / way).resolve() == folder.resolve() else os.path.relpath(folder.resolve(), start.resolve())
+    return way if resolve(start / way) == resolve(folder) else os.path.relpath(resolve(folder), resolve(start))

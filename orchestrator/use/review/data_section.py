@@ -10,6 +10,7 @@ from typing import Any
 import yaml
 
 from quorate.infra import files
+from quorate.infra.file_status import resolve
 from quorate.infra.formats.text_encoding import marked_encoding
 from quorate.infra.formats.yaml_files import parse, read_mapping
 from quorate.schemas.errors import ConfigError
@@ -24,7 +25,7 @@ def names_table(file: Path, table: Path) -> bool:
     """Whether a file reads this table. Raises ConfigError."""
     match read_mapping(file):
         case {"data": {"params": {"file": str(named)}}}:
-            return (file.parent / named).resolve() == table.resolve()
+            return resolve(file.parent / named) == resolve(table)
     return False
 
 
@@ -33,7 +34,7 @@ def replace_in(file: Path, params: Mapping[str, object]) -> bool:
     if (text := replaced(file, params)) is None:
         return False
     try:
-        files.write_whole(file.resolve(), text.encode(), _move_with_mode)
+        files.write_whole(resolve(file), text.encode(), _move_with_mode)
     except OSError as e:
         raise ConfigError(f"cannot write {file}: {e.strerror}", hint=_by_hand(params)) from None
     return True
@@ -47,7 +48,7 @@ def replaced(file: Path, params: Mapping[str, object]) -> str | None:
     has_own_layout = old_params.keys() & {"layout", "roles"} and names_table(file, file.parent / str(params["file"]))
     if wanted == values or has_own_layout:  # its layout may name the owners
         return None
-    if not (file.stat().st_mode & 0o222 and os.access(file, os.W_OK) and os.access(file.resolve().parent, os.W_OK)):
+    if not (file.stat().st_mode & 0o222 and os.access(file, os.W_OK) and os.access(resolve(file).parent, os.W_OK)):
         raise ConfigError(f"{file} or its folder is read-only", hint=f"allow writing, or {_by_hand(params)}")
     data = file.read_bytes()
     old = data.decode(marked_encoding(data) or "utf-8")

@@ -6,7 +6,7 @@ import secrets
 from contextlib import suppress
 from pathlib import Path
 
-from quorate.infra.file_status import exists
+from quorate.infra.file_status import exists, resolve
 from quorate.infra.formats.safe_csv import without_marks
 from quorate.orchestrator.discovery.labelled import Labelled
 from quorate.orchestrator.formatting import counted, path_text
@@ -34,7 +34,7 @@ def token_for(table: Path, *, is_fresh: bool) -> str:
 
 def check_unchanged(labelled: Labelled, source: Path, table: Path, saved: Path) -> None:
     """Raises ConfigError if the table would take the place of data that differ from the reviewed ones."""
-    if Path(str(labelled.data.params.get("file", ""))).resolve() == table.resolve():
+    if resolve(Path(str(labelled.data.params.get("file", "")))) == resolve(table):
         return
     page, reviewed = table.with_suffix(".html"), _on_page(table, "source")
     if reviewed != digest_of(labelled):

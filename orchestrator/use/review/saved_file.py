@@ -13,7 +13,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
-from quorate.infra.file_status import exists, is_file
+from quorate.infra.file_status import exists, is_file, resolve
 from quorate.infra.formats.safe_csv import without_marks
 from quorate.orchestrator.discovery.labelled import Labelled
 from quorate.orchestrator.use.review.checked import Row, file_key, labels_in, read_rows
@@ -35,7 +35,7 @@ class Merged:
 def stem_for(table: Path) -> str:
     """How the name of a saved file begins. It differs between projects, which share the folder of downloads."""
     name = re.sub(r"[^a-zA-Z0-9_-]+", "-", table.stem).strip("-")[:60] or "review"
-    return f"{name}-checked-{hashlib.sha256(os.fsencode(table.resolve())).hexdigest()[:8]}"
+    return f"{name}-checked-{hashlib.sha256(os.fsencode(resolve(table))).hexdigest()[:8]}"
 
 
 def newest(table: Path) -> Path:
