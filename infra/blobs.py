@@ -15,10 +15,18 @@ from urllib.parse import quote, unquote, urlsplit
 from pydantic import SecretStr
 
 from quorate.infra import presigned
-from quorate.infra.file_status import is_file, means_absent
+from quorate.infra.file_status import is_file, means_absent, other_spelling
 from quorate.infra.files import move_once, open_regular, os_errors, write_whole
 from quorate.schemas.base import digest
-from quorate.schemas.errors import BlobCorrupt, BlobError, BlobExists, BlobMissing, GrantRefused, ListingIncomplete
+from quorate.schemas.errors import (
+    BlobCorrupt,
+    BlobError,
+    BlobExists,
+    BlobMissing,
+    GrantRefused,
+    ListingIncomplete,
+    NameClash,
+)
 from quorate.schemas.messages import BlobRef, Grant, Ref, UploadTarget
 
 LOCAL_GRANT_S = 86_400.0
@@ -130,6 +138,7 @@ class FileBlobs:
     def keys(self, prefix: str) -> Iterator[str]:
         """As BlobStore. If a folder cannot be read, it raises ListingIncomplete after the other keys."""
         folder = Path(self._path(prefix.rpartition("/")[0])) if "/" in prefix else self.root
+        self._refuse_other_spelling(folder)
         errors: list[OSError] = []
         paths = (Path(parent, file) for parent, _, files in os.walk(folder, onerror=errors.append) for file in files)
         names = (path.relative_to(self.root).as_posix() for path in paths if is_file(path))
@@ -137,6 +146,15 @@ class FileBlobs:
         for error in errors:
             if not means_absent(error):
                 raise ListingIncomplete(f"cannot read {error.filename}: {error.strerror}", hint="check its permissions")
+
+    def _refuse_other_spelling(self, folder: Path) -> None:
+        """Run `First` would get the objects of `first` under keys that no commit names, and would delete them."""
+        place = self.root
+        for name in folder.relative_to(self.root).parts:
+            place /= name
+            if other := other_spelling(place):
+                message = f"{place.parent} has {other}, and this file system cannot tell that from {name}"
+                raise NameClash(message, hint=f"write {other}, or choose another name")
 
     def _path(self, key: str) -> str:
         """The file of a key. Not a Path: making one takes longer than opening the file."""

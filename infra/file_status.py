@@ -44,6 +44,14 @@ def resolve(path: Path) -> Path:
     return Path(os.path.realpath(path))
 
 
+def other_spelling(path: Path) -> str | None:
+    """The name that the path leads to, if it differs in case. File systems of macOS and Windows ignore case."""
+    if not (os.path.exists(path.parent / path.name.swapcase()) and os.path.exists(path)):
+        return None
+    names = [name for name in os.listdir(path.parent) if name.lower() == path.name.lower()]
+    return names[0] if names and path.name not in names else None
+
+
 def means_absent(error: OSError) -> bool:
     """Whether the error says that nothing is at the path."""
     return error.errno in _ABSENT or getattr(error, "winerror", None) in _ABSENT_ON_WINDOWS

@@ -59,6 +59,10 @@ class CodecError(QuorateError):
     """A payload cannot be encoded or decoded."""
 
 
+class NameClash(ConfigError):
+    """The file system cannot tell a name from one that is taken."""
+
+
 class BlobError(QuorateError):
     """The object store failed."""
 

@@ -18,7 +18,7 @@ from quorate.orchestrator.storage.commits import Commits
 from quorate.orchestrator.storage.more_versions import is_resumable
 from quorate.orchestrator.storage.run_folder import FOLDER, read_report
 from quorate.schemas.base import canonical
-from quorate.schemas.errors import ConfigError, StoreError
+from quorate.schemas.errors import ConfigError, NameClash, StoreError
 from quorate.schemas.experiment import Experiment
 
 MAX_NUMBER = 10_000
@@ -103,4 +103,6 @@ def numbered(name: str) -> Iterator[str]:
 
 
 def _is_free(runtime: Runtime, name: str) -> bool:
-    return not (exists(FOLDER / name) or _used_names.has(name) or runs.exists(runtime, name))
+    with suppress(NameClash):
+        return not (exists(FOLDER / name) or _used_names.has(name) or runs.exists(runtime, name))
+    return False
