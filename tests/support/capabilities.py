@@ -20,7 +20,8 @@ def can_create(*names: str) -> bool:
     return True
 
 
-needs_proc = pytest.mark.skipif(not os.path.exists("/proc/self"), reason="this system has no /proc")
+HAS_PROC = os.path.exists("/proc/self")
+needs_proc = pytest.mark.skipif(not HAS_PROC, reason="this system has no /proc")
 needs_raw_names = pytest.mark.skipif(not can_create("\udcff"), reason="file names must be UTF-8 here")
 needs_case = pytest.mark.skipif(not can_create("a", "A"), reason="this file system ignores case")
 

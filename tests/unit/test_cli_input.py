@@ -9,6 +9,7 @@ from quorate.infra.bus import LONGEST_S
 from quorate.infra.celery_app import VISIBILITY_S
 from quorate.infra.celery_bus import KILL_AFTER_S
 from quorate.infra.local.free_ports import free_port
+from tests.support.capabilities import needs_case
 from tests.support.command_line import Quorate, Said, file, images, quorate
 
 __all__ = ["file", "images", "quorate"]  # fixtures: commands in processes of their own
@@ -129,6 +130,7 @@ def test_a_site_file_that_is_wrong_is_one_line(quorate: Quorate, tmp_path: Path)
     _one_line(quorate(*argv, QUORATE_STATE=url, QUORATE_BUS=url), 1, 2)
 
 
+@needs_case
 def test_two_classes_of_one_name_are_told_before_anything_runs(quorate: Quorate, file: Path, images: Path) -> None:
     copy = file.parent / "copy"
     shutil.copytree(images, copy)

@@ -18,7 +18,7 @@ from quorate.schemas.errors import DataError
 from quorate.workers.data.images import read_folder
 from quorate.workers.pixels.decoding import MAX_FILE_SIZE, MAX_HEADER_READS, MAX_HEADER_SIZE, MAX_READS
 from quorate.workers.pixels.image_files import decode, read
-from tests.support.capabilities import as_nobody, needs_raw_names
+from tests.support.capabilities import as_nobody, can_create, needs_case, needs_raw_names
 
 
 def _save(path: Path) -> Path:
@@ -39,6 +39,7 @@ def test_order_is_sorted_by_domain_class_and_name(tmp_path: Path) -> None:
     assert images.labels.dtype == np.int64
 
 
+@needs_case
 def test_the_order_is_that_of_torchvisions_image_folder(tmp_path: Path) -> None:
     # ImageFolder sorts class folders, and files in them, as Python sorts strings: capitals first, 10 before 9.
     for name in ("ant/9.png", "Zebra/b.png", "ant/_.JPG", "Zebra/B.png", "ant/10.png"):
@@ -92,6 +93,8 @@ def test_a_missing_folder_is_named(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize(("one", "other"), [("cat", "Cat"), ("a/ice cream", "b/Ice  Cream"), ("Straße", "strasse")])
 def test_classes_that_read_the_same_are_refused_with_what_differs(tmp_path: Path, one: str, other: str) -> None:
+    if "/" not in one and not can_create(one, other):
+        pytest.skip("this file system takes both names for the same")
     for name in (one, other):
         _save(tmp_path / (name if "/" in name else f"d/{name}") / "1.png")
     with pytest.raises(

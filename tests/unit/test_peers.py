@@ -11,6 +11,7 @@ import pytest
 from benchmarks.peers.comparison import Row, goals
 from benchmarks.peers.processes import descendants, slay
 from benchmarks.peers.work import add_one
+from tests.support.capabilities import needs_proc
 
 
 def test_the_ratio_is_taken_to_the_best_peer_of_each_repetition() -> None:
@@ -40,6 +41,7 @@ def test_a_client_adds_one_notes_its_task_and_sleeps_once(tmp_path: Path, monkey
     assert [(note["round"], note["client"]) for note in notes] == [(1, 1), (2, 0), (2, 1)]
 
 
+@needs_proc
 def test_a_process_is_killed_with_all_that_came_of_it() -> None:
     sleeper = [sys.executable, "-c", "import time; print('up', flush=True); time.sleep(60)"]
     parent = f"import subprocess; subprocess.run({sleeper})"

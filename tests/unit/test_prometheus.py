@@ -12,6 +12,7 @@ from quorate.orchestrator.engine import admission, stacks, update_checks
 from quorate.orchestrator.monitoring.prometheus import LOST, NAMED_CLIENTS, VALUES, Metrics, reason_label, serve
 from quorate.schemas.errors import SettingsError
 from quorate.schemas.run_records import Event
+from tests.support.capabilities import HAS_PROC
 from tests.support.toys import experiment
 
 Labels = dict[str, str]
@@ -252,7 +253,7 @@ def test_prometheus_can_ask_for_them_while_the_run_goes_on_and_nobody_listens_af
         with urllib.request.urlopen(f"http://127.0.0.1:{port}/metrics") as answer:
             text = answer.read().decode()
         assert 'quorate_in_flight{run="r"} 1.0' in text.splitlines()
-        assert "process_resident_memory_bytes" in text and "_created" not in text
+        assert ("process_resident_memory_bytes" in text) == HAS_PROC and "_created" not in text
         with (
             pytest.raises(SettingsError, match=r"QUORATE_METRICS: cannot listen on 127.0.0.1") as refused,
             serve(of(LOADED), ("127.0.0.1", port)),

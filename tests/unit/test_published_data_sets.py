@@ -78,7 +78,9 @@ def test_every_layout_of_an_archive_gives_the_same_domains_and_classes(layout: s
     for domain, folder in zip(domains, folders, strict=True):
         owner = owners.held_out.get(domain) or owners.clients[f"{domain}-0"]
         # Sorted by class and file, which with numbers for names is the order of the folders too.
-        assert owner.images.paths == tuple(root / folder / c / f"pic_{i:03}.jpg" for c in classes for i in range(2))
+        files = [root / folder / c / f"pic_{i:03}.jpg" for c in classes for i in range(2)]
+        for path, file in zip(owner.images.paths, files, strict=True):
+            assert path.samefile(file) and str(path).lower() == str(file).lower()  # a Mac finds LABELME as LabelMe
 
 
 def test_check_says_what_a_whole_data_set_holds(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:

@@ -10,6 +10,7 @@ import builtins
 import contextlib
 import errno
 import functools
+import importlib
 import io
 import os
 import platform
@@ -127,6 +128,9 @@ class Darwin(types.ModuleType):
     @platform.setter
     def platform(self, name: str) -> None:
         vars(self)["platform"] = name
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return importlib.import_module, ("sys",)  # the library `datasets` pickles modules
 
 
 def imitate_system() -> None:
