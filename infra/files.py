@@ -88,10 +88,15 @@ def _rename_once(temporary: str, path: str | Path) -> None:
     return None
 
 
+def without_waiting(path: str, flags: int) -> int:
+    """An `opener` for a file that may be a pipe. Unlike `os.fdopen`, `open` closes the descriptor of a folder."""
+    return os.open(path, flags | NO_WAIT, 0o644)
+
+
 @contextlib.contextmanager
 def open_regular(path: str | Path, buffering: int = -1) -> Iterator[BinaryIO]:
     """Open a regular file for reading. Raises OSError, also for a pipe or a device, which may have no end."""
-    with os.fdopen(os.open(path, os.O_RDONLY | NO_WAIT), "rb", buffering) as file:
+    with open(path, "rb", buffering, opener=without_waiting) as file:
         if not stat.S_ISREG(os.fstat(file.fileno()).st_mode):
             raise OSError(errno.EINVAL, "not a regular file")
         yield file

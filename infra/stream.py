@@ -9,11 +9,11 @@ import os
 from bisect import bisect_right
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Literal, Protocol
+from typing import BinaryIO, Literal, Protocol
 
 from quorate.infra.clock import Clock
 from quorate.infra.file_status import exists
-from quorate.infra.files import NO_WAIT, lines, store_errors, write_whole
+from quorate.infra.files import lines, store_errors, without_waiting, write_whole
 from quorate.schemas.errors import StoreError
 
 Author = Literal["manifest", "failure", "decision"]
@@ -82,7 +82,6 @@ class FileStream:
     def __init__(self, root: Path, clock: Clock) -> None:
         self.root, self.clock = root, clock
         self._entries: dict[str, list[Entry]] = {}
-        self._files: dict[str, int] = {}
         self._reached: dict[str, int] = {}
 
     def append(self, run: str, author: Author, body: str) -> Entry:
@@ -110,14 +109,10 @@ class FileStream:
         kept = [e for e in entries if int(e.id) > position(upto)[0]] or entries[-1:]
         with store_errors(f"stream of {run}"):
             write_whole(self._path(run), "".join(json.dumps(vars(e)) + "\n" for e in kept).encode())
-            os.close(self._files.pop(run))
             self._entries[run] = kept
-            self._open(run)
 
     def delete(self, run: str) -> None:
         """As Stream."""
-        if run in self._files:
-            os.close(self._files.pop(run))
         self._entries.pop(run, None)
         with store_errors(f"stream of {run}"):
             self._path(run).unlink(missing_ok=True)
@@ -125,17 +120,16 @@ class FileStream:
     def _path(self, run: str) -> Path:
         return self.root / f"{run}.stream"
 
-    def _open(self, run: str) -> None:
-        self._files[run] = os.open(self._path(run), os.O_APPEND | os.O_CREAT | os.O_WRONLY | NO_WAIT, 0o644)
+    def _open(self, run: str) -> BinaryIO:
+        return open(self._path(run), "ab", buffering=0, opener=without_waiting)
 
     def _write(self, run: str, line: bytes) -> None:
         """Write all of the line or nothing: on a full disk, a part of it would become the beginning of the next one."""
-        file = self._files[run]
-        with store_errors(f"stream of {run}"):
-            end = os.fstat(file).st_size
-            written = os.write(file, line)
+        with store_errors(f"stream of {run}"), self._open(run) as file:
+            end = os.fstat(file.fileno()).st_size
+            written = file.write(line)
             if written < len(line):
-                os.ftruncate(file, end)
+                file.truncate(end)
         if written < len(line):
             raise StoreError(f"stream of {run}: {written} of {len(line)} bytes written", hint="is the disk full?")
 
@@ -146,9 +140,8 @@ class FileStream:
                 self.root.mkdir(parents=True, exist_ok=True)
                 complete = [s for s in (lines(path, LONGEST) if exists(path) else ()) if s.endswith(b"\n")]
             entries = [_entry(line, path, number) for number, line in enumerate(complete, start=1)]
-            with store_errors(f"stream of {run}"):
-                self._open(run)
-                os.ftruncate(self._files[run], sum(map(len, complete)))
+            with store_errors(f"stream of {run}"), self._open(run) as file:
+                file.truncate(sum(map(len, complete)))
             self._entries[run] = entries
         return self._entries[run]
 

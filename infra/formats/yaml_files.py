@@ -13,7 +13,7 @@ from typing import Any, BinaryIO, cast
 
 import yaml
 
-from quorate.infra.files import NO_WAIT
+from quorate.infra.files import without_waiting
 from quorate.infra.formats.text_encoding import marked_encoding
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.input_parsing import Location, Spelling
@@ -176,10 +176,10 @@ def _text(path: Path) -> str:
 
 def _open(path: Path) -> BinaryIO:
     # Does not wait for a pipe without a writer, but reads one with a writer to its end.
-    file = os.open(path, os.O_RDONLY | NO_WAIT)
+    file = open(path, "rb", opener=without_waiting)  # noqa: SIM115  the caller closes it
     if os.name == "posix":
-        os.set_blocking(file, True)
-    return os.fdopen(file, "rb")
+        os.set_blocking(file.fileno(), True)
+    return file
 
 
 class _OutOfBoundsError(yaml.MarkedYAMLError):

@@ -1,6 +1,5 @@
 """Two loops on one run: who has lost the lease writes nothing, and a version that another has committed is adopted."""
 
-import os
 from collections import Counter
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -42,8 +41,6 @@ class SharedStream(FileStream):
     """A file that more than one loop writes, so it is read anew each time."""
 
     def _load(self, run: str) -> list[Entry]:
-        if run in self._files:
-            os.close(self._files.pop(run))
         self._entries.pop(run, None)
         return super()._load(run)
 
