@@ -21,6 +21,7 @@ from quorate.orchestrator.use.predicting.group_names import by_pattern
 from quorate.schemas.errors import DataError
 from quorate.schemas.experiment import Data
 from quorate.workers.data.owners import read_images
+from tests.support.capabilities import needs_case
 from tests.support.layouts import expand, found, photos, table, texts
 from tests.support.scans import scans
 from tests.support.serving import TOY, run
@@ -46,7 +47,7 @@ def rows(file, header, *templates, **values):
 
 
 def absolute(path):
-    return Path(os.path.abspath(path))
+    return Path(normalize("NFC", os.path.abspath(path)))  # on a Mac, both forms name one file
 
 
 def partition(paths, groups):
@@ -220,7 +221,7 @@ def test_every_rule_that_init_can_write_gives_the_groups_of_training():
         ("data/{c}/{c}{p}/{i}.png", "{class}/{group}/*", "folder"),
         ("data/{c}/{c}{p}/{i}.png", "{class}/{group}/*", "{class}/{group}/*"),
         ("data/{c}{p}/{c}/visit{i}/1.png", "{group}/{class}/**", "{group}/**"),
-        ("data/{c}/{c}{p}{i}/1.png", "{class}/{group}/*", "{group}/*"),
+        pytest.param("data/{c}/{c}{p}{i}/1.png", "{class}/{group}/*", "{group}/*", marks=needs_case),
     ],
 )
 def test_patients_in_a_layout(run, template, layout, per):

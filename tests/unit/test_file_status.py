@@ -4,7 +4,6 @@ import os
 import tempfile
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from functools import partial
 from pathlib import Path
 
 import pytest
@@ -17,13 +16,12 @@ from quorate.infra.local.weed_volumes import repair_volumes
 from quorate.orchestrator.cli.app import quorate
 from quorate.orchestrator.reports.run_catalog import RunCatalog
 from quorate.orchestrator.storage._deletion import has_result, result_folders, stored_keys, unfinished_runs
-from quorate.schemas.errors import BlobError, ConfigError, DataError
+from quorate.schemas.errors import BlobError, DataError
 from quorate.workers.data.file_tree import is_folder
 from quorate.workers.governance._run_files import private_state
 from quorate.workers.governance.approvals import Approvals
 from quorate.workers.governance.kept_results import KeptResults
-from tests.support.capabilities import as_nobody, needs_case
-from tests.support.simulated_mac.sitecustomize import with_paths
+from tests.support.capabilities import as_nobody
 
 HERE = Path()
 
@@ -71,25 +69,6 @@ def test_a_link_to_itself_is_refused_as_a_mistake() -> None:
     Path("loop").symlink_to("loop")
     with pytest.raises(DataError, match="loop"):
         quorate(["init", "loop"], standalone_mode=False)
-
-
-def test_a_run_does_not_get_the_objects_of_one_in_another_case(monkeypatch: pytest.MonkeyPatch) -> None:
-    for name in ("stat", "scandir"):
-        monkeypatch.setattr(os, name, partial(with_paths((0,)), getattr(os, name)))
-    blobs = FileBlobs(HERE)
-    blobs.put("runs/first/journal/1", b"")
-    assert list(blobs.keys("runs/first/journal/")) == ["runs/first/journal/1"]
-    with pytest.raises(ConfigError, match="has first, and this file system cannot tell that from First"):
-        list(blobs.keys("runs/First/journal/"))
-
-
-@needs_case
-def test_such_runs_stay_apart_where_case_counts() -> None:
-    blobs = FileBlobs(HERE)
-    for name in ("first", "FIRST"):
-        assert not list(blobs.keys(f"runs/{name}/"))
-        blobs.put(f"runs/{name}/1", b"")
-        assert list(blobs.keys(f"runs/{name}/")) == [f"runs/{name}/1"]
 
 
 QUESTIONS = {

@@ -3,7 +3,7 @@
 import os
 import re
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
@@ -56,11 +56,21 @@ class TableGroups:
         return [pair for pair in pairs if len({reading(cell.removesuffix(".0")) for cell in pair}) > 1]
 
 
-def _exact_matches(rows: Iterable[_Row], images: Iterable[str], folder: Path) -> Iterator[_Match]:
+def _exact_matches(rows: Iterable[_Row], images: Sequence[str], folder: Path) -> Iterator[_Match]:
     index, paths = ImageIndex(Path(), {image: {} for image in images}), TablePaths(folder)
+    spellings = {reading(image): image for image in images} | {image: image for image in images}
     for row in rows:
-        path = paths.find(row.name)
-        yield row, [str(path)] if os.path.isfile(path) else _in_folders_of(row, index.candidates(row.name, {}))
+        if os.path.isfile(path := paths.find(row.name)):
+            yield row, [_as_given(path, spellings)]
+        else:
+            yield row, _in_folders_of(row, index.candidates(row.name, {}))
+
+
+def _as_given(path: Path, spellings: Mapping[str, str]) -> str:
+    """The path as the images spell it. A Mac also finds a file by another case or Unicode form of its name."""
+    text = Path(os.path.abspath(path)).as_posix()
+    given = spellings.get(text) or spellings.get(reading(text), text)
+    return given if given != text and os.path.isfile(given) and path.samefile(given) else str(path)
 
 
 def _loose_matches(rows: Iterable[_Row], images: Iterable[str]) -> list[_Match]:
