@@ -19,7 +19,7 @@ from tests.support.simulated_mac.sitecustomize import with_paths
 
 @pytest.fixture
 def apfs(monkeypatch: pytest.MonkeyPatch) -> None:
-    for name in ("stat", "scandir"):
+    for name in ("stat", "lstat", "scandir"):
         monkeypatch.setattr(os, name, partial(with_paths((0,)), getattr(os, name)))
 
 

@@ -91,7 +91,7 @@ def imitate_files() -> None:
 def imitate_temporary_folder() -> None:
     """It is as long as /var/folders/../T, and also lies behind a link."""
     link = f"/tmp/simulated-mac-{os.getuid()}-".ljust(48, "x")
-    os.makedirs(f"{link}-private", mode=0o700, exist_ok=True)
+    os.makedirs(f"{link}-private", exist_ok=True)
     with contextlib.suppress(FileExistsError):
         os.symlink(f"{link}-private", link)
     os.environ.setdefault("TMPDIR", link)
