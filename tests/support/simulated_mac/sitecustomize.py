@@ -65,7 +65,8 @@ def on_apfs(given: Any) -> Any:
         raise OSError(errno.ENAMETOOLONG, os.strerror(errno.ENAMETOOLONG), path)
     if os.fsencode(path).decode(errors="replace") != path:
         raise OSError(errno.EILSEQ, "Illegal byte sequence", path)
-    found = f"/absent{path}" if f"{path}/".startswith(ABSENT) else stored_spelling(path)
+    is_absent = f"{path}/".startswith(ABSENT) and "/pym-" not in path  # `multiprocessing` knows that this is Linux
+    found = f"/absent{path}" if is_absent else stored_spelling(path)
     return given if found == path else found
 
 
