@@ -19,6 +19,8 @@ from typing import Any
 
 COMMANDS = (f"quorate.orchestrator.cli.{name}" for name in ("run", "check", "report"))
 PRELOADED = ("open_clip", "quorate.orchestrator.api.launcher", *COMMANDS)
+SHARES_LIBRARIES = sys.platform != "darwin"
+"""Apple's libraries fail in a forked process, so on a Mac each fork starts a new Python."""
 CRASHED = 99
 """The exit status after an uncaught exception. Python's own is 1, which also means a failed run."""
 
@@ -79,6 +81,8 @@ def enter_namespaces(pid: int) -> None:
 def execute(argv: list[str], cwd: str, env: dict[str, str]) -> int:
     """Do what `python -m` does, and return the exit status."""
     os.chdir(cwd)
+    if not SHARES_LIBRARIES:
+        os.execve(sys.executable, [sys.executable, "-m", *argv], env)
     os.environ.clear()
     os.environ.update(env)
     importlib.reload(sys.modules["huggingface_hub.constants"])  # it reads the environment
@@ -95,7 +99,7 @@ def execute(argv: list[str], cwd: str, env: dict[str, str]) -> int:
 if __name__ == "__main__":
     atexit.register(leave)  # the first to be registered is the last to run
     gc.disable()
-    for name in PRELOADED:
+    for name in PRELOADED if SHARES_LIBRARIES else ():
         importlib.import_module(name)
     assert "billiard" not in sys.modules, "a worker sets REMAP_SIGTERM before it imports that"
     for finalizer in filter(lambda found: type(found) is weakref.finalize, gc.get_objects()):

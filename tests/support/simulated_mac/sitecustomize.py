@@ -154,12 +154,17 @@ def start_child(real: Callable[..., int], *arguments: Any) -> int:
     return real(*arguments[:5], [b"=".join(pair) for pair in variables.items()], *arguments[6:])
 
 
+def replace_process(real: Callable[..., None], program: str, words: list[str], env: dict[str, str]) -> None:
+    real(program, words, {**env, "PYTHONPATH": ":".join(filter(None, (HERE, env.get("PYTHONPATH"))))})
+
+
 def reach_children() -> None:
     """Tests set and compare PYTHONPATH, so this folder is in it only while a process starts."""
     folders = os.environ.pop("PYTHONPATH", "").split(":")
     if others := [folder for folder in folders if os.path.abspath(folder) != HERE]:
         os.environ["PYTHONPATH"] = ":".join(others)
     wrap(_posixsubprocess, "fork_exec", start_child)
+    wrap(os, "execve", replace_process)
     vars(subprocess).update(_fork_exec=_posixsubprocess.fork_exec, _USE_POSIX_SPAWN=False)
 
 
