@@ -73,7 +73,8 @@ find_python() { # if none is usable, print the one whose problem is the easiest 
 
 fits() {
   local python=$VENV/bin/python version
-  version=$(version "$python") && has_wheels "$python" >/dev/null || return 1
+  version=$(version "$python") || return 1
+  [ -e "$VENV/.any-python" ] || has_wheels "$python" >/dev/null || return 1
   # After an upgrade of the system, the link can lead to a Python that does not see the venv's libraries.
   [ -d "$VENV/lib/python$version" ] || [ -d "$VENV/lib/python${version}t" ] || return 1
   [ -z "$ASKED" ] || [ "$(identity "$python")" = "$(eval "identity $ASKED")" ]
@@ -105,7 +106,7 @@ prepare() {
   is_ours || refuse "$VENV needs another Python, but it is not Quorate's own venv; name a new folder with make VENV=FOLDER"
   echo "rebuilding $VENV with Python $(version "$@")"
   # The servers, the choice of torch and all other files stay.
-  rm -rf "$VENV"/{.installed,.ready} "$VENV"/bin/python{,3,3.*} "$VENV"/lib/python3.*
+  rm -rf "$VENV"/{.installed,.ready,.any-python} "$VENV"/bin/python{,3,3.*} "$VENV"/lib/python3.*
 }
 
 case $1 in

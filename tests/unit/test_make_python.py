@@ -96,6 +96,17 @@ def test_python_3_15_alone_writes_secrets_and_installs_only_if_forced(checkout: 
 
 
 @pytest.mark.slow
+def test_a_forced_venv_stays_until_another_python_is_named(checkout: Checkout) -> None:
+    package = checkout.add_venv()
+    checkout.add_python(".venv/bin/python", f"{TOO_NEW}; sys.modules['pip'] = sys")
+    package.parents[1].with_name("python3.15").mkdir()
+    checkout.add_python("bin/python3")
+    checkout.make("--always-make", "install", "ANY_PYTHON=1")
+    assert "[1/3]" not in checkout.make("install") and package.exists()
+    assert "rebuilding" in checkout.make("install", "PYTHON=python3")
+
+
+@pytest.mark.slow
 @pytest.mark.parametrize("python", ["too new", "gone", "upgraded", "not the named one"])
 def test_a_venv_with_a_wrong_python_is_rebuilt_once(checkout: Checkout, python: str) -> None:
     package, folder = checkout.add_venv(), checkout.folder / ".venv"
