@@ -1,5 +1,6 @@
 """Reads an experiment from a YAML file, and loads its plugins into a plan. Reads neither stores nor data."""
 
+import os
 from collections.abc import Callable, Iterable
 from functools import partial
 from pathlib import Path
@@ -58,6 +59,7 @@ def parse_experiment(document: Document, folder: Path) -> Experiment:
     for key in ("privacy", "secure_aggregation"):  # to YAML this is null, which would turn the protection off
         if document.written((key,)) == "":
             raise ConfigError(f"{document.place((key,))}: {key} has no value", hint=f"see `quorate list {key}`")
+    _refuse_place_as_name(experiment.model.backbone, folder)
     _refuse_fit(experiment.model)
     changed = document.changed()
 
@@ -104,6 +106,19 @@ def plan(experiment: Experiment) -> Plan:
     if problem := next(privacy_conflicts(result), None) or incompatibility(result):
         raise ConfigError(problem)
     return result
+
+
+def _refuse_place_as_name(backbone: Choice, folder: Path) -> None:
+    """Say what to write if an unknown backbone is a folder, or open_clip's name for one. Raises PluginError."""
+    place = backbone.name.removeprefix("local-dir:").removeprefix("hf-hub:")
+    if place == backbone.name and not any(os.path.isdir(start / place) for start in (folder, Path())):
+        return
+    try:
+        plugins.plugin_class(FAMILIES["backbone"], backbone.name)
+    except PluginError:
+        download = f"run `hf download {place} --local-dir DIR`, and " if backbone.name.startswith("hf-hub:") else ""
+        hint = f"{download}write backbone: {{name: open_clip, params: {{weights: {'DIR' if download else place}}}}}"
+        raise PluginError(f"model.backbone: {shorten(backbone.name)!r} is not a backbone's name", hint=hint) from None
 
 
 def _refuse_fit(model: Model) -> None:

@@ -140,6 +140,16 @@ def test_a_model_in_the_format_of_open_clip_gets_the_command_for_its_folder(hub,
         download(NAME)
 
 
+@pytest.mark.parametrize(
+    ("file", "cause"), [("open_clip_config.json", f"hf download {NAME}"), ("config.json", "no text tower")]
+)
+def test_a_site_may_say_why_a_model_is_refused(hub, file, cause):
+    hub.files = {file: b'{"image_size": 224}'}
+    with pytest.raises(ConfigError) as raised:
+        OpenClip(OpenClip.Params(repo=NAME)).check_weights()
+    assert cause in raised.value.public
+
+
 def test_a_gated_model_says_how_to_get_access(hub, monkeypatch):
     def refuse(self):
         if self.path.startswith("/api/"):
@@ -149,8 +159,9 @@ def test_a_gated_model_says_how_to_get_access(hub, monkeypatch):
         return self.end_headers()
 
     monkeypatch.setattr(Answers, "do_HEAD", refuse)
-    with pytest.raises(ConfigError, match="hf auth login"):
+    with pytest.raises(ConfigError, match="hf auth login") as raised:
         OpenClip(OpenClip.Params(repo=NAME)).find()
+    assert "hf auth login" in raised.value.public
 
 
 @pytest.mark.slow

@@ -2,6 +2,7 @@
 
 import json
 import shutil
+import sys
 from pathlib import Path
 
 import numpy as np
@@ -14,7 +15,9 @@ from huggingface_hub import constants
 from PIL import Image
 from safetensors.torch import save_file
 
-from quorate.schemas.errors import ConfigError
+from quorate.infra.formats.yaml_files import Document
+from quorate.orchestrator.experiment.loader import parse_experiment
+from quorate.schemas.errors import ConfigError, PluginError
 from quorate.workers.models import _build, _int8, _siglip, _weights
 from quorate.workers.models._inner_blocks import InnerBlocks, WithStatistics, inner_blocks, why_no_blocks
 from quorate.workers.models._tower_shape import depth_and_width
@@ -43,6 +46,12 @@ def biomedclip(tmp_path_factory):
 
 def backbone(folder, **params):
     return OpenClip(OpenClip.Params(weights=folder, **params))
+
+
+def simulation(choice, folder):
+    model = {"backbone": choice, "inner_blocks": True}
+    values = {"name": "a", "data": {"name": "shapes"}, "method": "logistic", "model": model}
+    return parse_experiment(Document(values, "a"), folder)
 
 
 def without_weights(architecture):
@@ -134,6 +143,40 @@ def test_an_inspected_tower_has_inner_blocks_and_int8(biomedclip, precision):
     assert found.shape == (2, 16 + 6 * 64) and (ours.image_variant or "fp32") == precision
     assert torch.equal(found[:, :16], ours.encode_images(PIXELS))
     assert torch.cosine_similarity(found[:, :16], theirs.encode_image(PIXELS)).min() > 0.99
+
+
+@pytest.mark.parametrize("name", ["open_clip", "example/biomedclip"])
+def test_a_simulation_inspects_a_folder_under_any_name(biomedclip, name):
+    experiment = simulation({"name": name, "params": {"weights": "."}}, biomedclip[0])
+    assert experiment.model.backbone.params.get("inspect_tower")
+
+
+@pytest.mark.parametrize(
+    ("name", "cure"),
+    [
+        ("hf-hub:example/clip", "hf download example/clip --local-dir DIR"),
+        ("local-dir:/models/clip", "weights: /models/clip}"),
+        ("./clip", "weights: ./clip}"),
+        ("clip", "weights: clip}"),
+    ],
+)
+def test_a_folder_in_place_of_a_name_gets_the_line_to_write(tmp_path, name, cure):
+    (tmp_path / "clip").mkdir()
+    with pytest.raises(PluginError) as raised:
+        simulation(name, tmp_path)
+    assert cure in raised.value.hint
+
+
+def test_a_folder_does_not_hide_a_backbone_of_its_name(tmp_path):
+    (tmp_path / "small").mkdir()
+    assert simulation("small", tmp_path).model.backbone.name == "small"
+
+
+def test_a_site_may_say_that_it_lacks_transformers(biomedclip, monkeypatch):
+    monkeypatch.setitem(sys.modules, "transformers", None)
+    with pytest.raises(ConfigError, match="make setup") as raised:
+        backbone(biomedclip[0]).check_weights()
+    assert "transformers" in raised.value.public
 
 
 def test_without_inspection_a_tower_has_neither_and_says_why(biomedclip):

@@ -2,6 +2,7 @@
 
 import os
 from contextlib import suppress
+from importlib.util import find_spec
 from pathlib import Path
 from typing import Any
 
@@ -24,6 +25,10 @@ def text_config(architecture: dict[str, Any], folder: Path) -> Path | None:
     """
     if not (name := str(architecture["text_cfg"].get("hf_model_name") or "")):
         return None
+    if find_spec("transformers") is None:
+        cause = "the backbone's text tower needs the library transformers"
+        hint = "run `make setup` in the checkout, or `pip install transformers`"
+        raise WeightsUnavailable(cause, hint=hint, public=f"{cause} ({hint})")
     own = folder / TEXT_CONFIG
     local = next((file for file in (own, Path(name, CONFIG), Path(name)) if os.path.isfile(file)), None)
     return local or _cached(name) or BUNDLED.get(name) or _download(name, own)

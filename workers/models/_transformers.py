@@ -26,6 +26,7 @@ from quorate.workers.models._model_files import (
     read_json,
 )
 from quorate.workers.models._model_files import TOKENIZER as TOKENIZER  # noqa: PLC0414
+from quorate.workers.models._unavailable import WeightsUnavailable
 from quorate.workers.models._weights import FOR_OPEN_CLIP, no_text_tower
 
 ANSWER_S = 30.0
@@ -116,7 +117,8 @@ def download(repo: str) -> Path:
     config = read_json(folder / CONFIG)
     if _folder.CONFIG in listed and "model_type" not in config:
         hint = f"run `hf download {name} --local-dir DIR`, and use {{name: open_clip, params: {{weights: DIR}}}}"
-        raise ConfigError(f"{name} is in the format of open_clip, which Quorate reads only from a folder", hint=hint)
+        cause = f"{name} is in the format of open_clip, which Quorate reads only from a folder"
+        raise WeightsUnavailable(cause, hint=hint, public=f"{cause} ({hint})")
     _kind(config, Path(name))  # before gigabytes are downloaded
     for weights in WEIGHTS:
         bar = _HiddenBar if (folder / weights).exists() else None

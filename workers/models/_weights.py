@@ -16,6 +16,7 @@ from safetensors.torch import load_file
 from quorate.schemas.errors import ConfigError
 from quorate.workers.models._model_files import one_line as one_line  # noqa: PLC0414
 from quorate.workers.models._transformers_names import for_open_clip
+from quorate.workers.models._unavailable import WeightsUnavailable
 from quorate.workers.tensors import Tensors
 
 MAX_SIZE = 16 * 2**30
@@ -50,9 +51,10 @@ TEXTS = (
 
 def no_text_tower(weights: Path) -> ConfigError:
     """The error for a model that encodes only images."""
-    return ConfigError(
+    return WeightsUnavailable(
         f"weights {weights}: this model has no text tower, which Quorate needs to encode the names of the classes",
         hint="use a CLIP or SigLIP with both towers, such as google/siglip-base-patch16-224",
+        public="the backbone has no text tower (use a CLIP or SigLIP with both towers)",
     )
 
 

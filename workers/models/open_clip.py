@@ -140,7 +140,8 @@ class OpenClip(Clip):
         try:
             if model and not model.startswith(LOCAL):
                 return needs_inspection(_architecture(model)["vision_cfg"])
-            return not self.params.repo and needs_inspection(self._locate().architecture["vision_cfg"])
+            is_local = bool(self.params.weights or model)
+            return is_local and needs_inspection(self._locate().architecture["vision_cfg"])
         except (ConfigError, OSError):  # the first use of the weights reports it
             return False
 
@@ -305,8 +306,10 @@ def _download_repo(repo: str) -> Path:
         raise
     except Exception as e:  # as in `_download`
         message = f"cannot download {repo} from the Hugging Face hub: {shorten(one_line(_first_cause(e)), 240)}"
-        hint = GATED_HINT if isinstance(e, GatedRepoError) else DOWNLOAD_HINT
-        raise WeightsUnavailable.of_download(repo, message, hint) from e
+        if isinstance(e, GatedRepoError):
+            public = f"it has no access to {repo} (its owner must {GATED_HINT})"
+            raise WeightsUnavailable(message, hint=GATED_HINT, public=public) from e
+        raise WeightsUnavailable.of_download(repo, message, DOWNLOAD_HINT) from e
 
 
 def _first_cause(error: BaseException) -> BaseException:
