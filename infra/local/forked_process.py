@@ -17,7 +17,7 @@ from quorate.infra.local.child_process import Child
 GPUS = ("nvidiactl", "dxg")
 """The devices of NVIDIA's driver on Linux, and of a GPU in Windows' Linux."""
 
-FORKS = sys.platform not in ("darwin", "win32") and not any(Path("/dev", name).exists() for name in GPUS)
+FORKS = sys.platform not in ("darwin", "win32") and not any(os.path.exists(f"/dev/{name}") for name in GPUS)
 """Apple's libraries fail in a forked process, and so does CUDA once the parent has asked for its GPUs."""
 
 

@@ -10,6 +10,7 @@ from pathlib import Path
 from pydantic import ValidationError
 
 from quorate.infra import settings
+from quorate.infra.file_status import exists
 from quorate.infra.runtime import connect_blobs
 from quorate.orchestrator.export import _card_privacy, _self_check, decoding_copy, model_card
 from quorate.orchestrator.export.export_copy import copy_export
@@ -152,7 +153,7 @@ def export_file(file: Path, wanted: Wanted, to: Path, *, onnx: bool = False, sin
 
 def check_target(to: Path) -> None:
     """Raises ConfigError unless the folder of an export is new."""
-    if to.exists():
+    if exists(to):
         raise ConfigError(f"{to} exists already", hint="name a new folder")
 
 

@@ -3,6 +3,7 @@
 import shutil
 from pathlib import Path
 
+from quorate.infra.file_status import exists, is_dir, is_file, resolve
 from quorate.orchestrator.export._card_privacy import EXACT_AT_SITE
 from quorate.orchestrator.export.model_card import onnx_content
 from quorate.orchestrator.storage import run_folder
@@ -26,15 +27,15 @@ def copy_export(opened: Opened, to: Path, *, onnx: bool, single_output: bool) ->
     Raises ConfigError if its card would not describe the copy.
     """
     source, facts = opened.file.parent, opened.adapter.facts
-    is_export = opened.file.name == run_folder.ADAPTER and all((source / name).is_file() for name in (CARD, "load.py"))
+    is_export = opened.file.name == run_folder.ADAPTER and all(is_file(source / name) for name in (CARD, "load.py"))
     if not is_export or facts != run_folder.checked_adapter(opened.file).facts:
         hint = f"export its run, {run_folder.FOLDER}/{facts.run}"
         raise ConfigError(f"a new model card needs the report of the run, which is not beside {opened.file}", hint=hint)
-    if to.resolve().is_relative_to(source.resolve()):
+    if resolve(to).is_relative_to(resolve(source)):
         raise ConfigError(f"{to} is inside the export", hint="name a folder beside it")
     with run_folder.atomic_folder(to) as part:
-        for path in filter(Path.exists, (source / name for name in (*PARTS, *(() if onnx else ONNX_PARTS)))):
-            copy = shutil.copytree if path.is_dir() else shutil.copyfile
+        for path in filter(exists, (source / name for name in (*PARTS, *(() if onnx else ONNX_PARTS)))):
+            copy = shutil.copytree if is_dir(path) else shutil.copyfile
             copy(path, part / path.name)
         if onnx:
             difference = onnx_model.write(opened.classifier, part / ONNX, single_output=single_output)

@@ -166,8 +166,7 @@ def synchronous(module: str, source: str) -> list[str]:
 
 def unreadable_is_not_absent(module: str, source: str) -> list[str]:
     """Methods of `Path` that differ between Pythons. Use `infra.file_status`, or `os.path` to ignore errors."""
-    if _within(module, ("workers.models", "orchestrator.export", "infra.local.forked_process")):
-        return []
+    source = source.replace("Path(__file__).resolve()", "")  # in an export's script, which cannot import Quorate
     calls = re.finditer(
         r"(?<!job)(?<!self)(?<!entry)\.(exists|is_dir|is_file|resolve)\(\)|Path\.(exists|is_dir|is_file)", source
     )

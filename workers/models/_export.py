@@ -9,6 +9,7 @@ from typing import Any
 
 import torch
 
+from quorate.infra.file_status import exists
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import ConfigError
 from quorate.workers.models import _block_statistics
@@ -92,5 +93,5 @@ def _write_tokenizer(checkpoint: Checkpoint, folder: Path) -> None:
     if not checkpoint.of_transformers:
         library().get_tokenizer(checkpoint.name).save_pretrained(folder)
         return
-    for file in filter(Path.exists, map(checkpoint.weights.with_name, TOKENIZER)):
+    for file in filter(exists, map(checkpoint.weights.with_name, TOKENIZER)):
         shutil.copyfile(file, folder / file.name)

@@ -13,6 +13,7 @@ from typing import Annotated
 
 from pydantic import Field, ValidationError
 
+from quorate.infra.file_status import is_dir
 from quorate.infra.files import open_regular, read_whole, whole_folder
 from quorate.schemas.base import Frozen
 from quorate.schemas.errors import ConfigError
@@ -86,7 +87,7 @@ def folder_of(root: Path, model: str) -> Path:
 def find(root: Path, name: str) -> Copy | None:
     """The copy of `MODEL` or `MODEL@REVISION`, if there is one. Raises ConfigError if it is damaged."""
     model, _, revision = name.partition("@")
-    if not (folder := folder_of(root, model)).is_dir():
+    if not is_dir(folder := folder_of(root, model)):
         return None
     copy = Copy.read(folder)
     if copy.record.model != model or (revision and not copy.has_revision(revision)):

@@ -8,6 +8,7 @@ from itertools import product
 from pathlib import Path
 from typing import Any
 
+from quorate.infra.file_status import exists
 from quorate.infra.files import read_whole
 from quorate.schemas.errors import ConfigError
 
@@ -36,7 +37,7 @@ def cached_folder(name: str, revision: str | None) -> Path | None:
             folder = snapshot_download(
                 name, revision=commit, allow_patterns=file_patterns(weights), local_files_only=True
             )
-            if Path(folder, weights).exists() and Path(folder, CONFIG).exists() and _is_whole(Path(folder)):
+            if exists(Path(folder, weights)) and exists(Path(folder, CONFIG)) and _is_whole(Path(folder)):
                 return Path(folder)
     return None
 
@@ -46,14 +47,14 @@ def _unpinned(name: str) -> list[str]:
     from huggingface_hub import constants  # noqa: PLC0415
 
     folder = Path(constants.HF_HUB_CACHE, "--".join(["models", *name.split("/")]))
-    if (folder / "refs" / "main").exists():
+    if exists(folder / "refs" / "main"):
         return ["main"]
     return [snapshot.name for snapshot in sorted(folder.glob("snapshots/*"), key=os.path.getmtime)]
 
 
 def _is_whole(snapshot: Path) -> bool:
     """Whether a cached model has its small files too. Another program may have fetched only the weights."""
-    if (snapshot.parents[1] / "trees" / f"{snapshot.name}.json").exists():
+    if exists(snapshot.parents[1] / "trees" / f"{snapshot.name}.json"):
         return True  # the hub's library has compared the folder with this list of the model's files
     needs_vocabulary = read_json(snapshot / CONFIG).get("model_type") == "siglip"
     return any(snapshot.glob(PROCESSOR)) and not (needs_vocabulary and find_vocabulary(snapshot) is None)
@@ -67,14 +68,14 @@ def file_patterns(weights: str) -> list[str]:
 def read_json(path: Path) -> dict[str, Any]:
     """The object in a JSON file; an empty one if there is no file. Raises ConfigError."""
     try:
-        return dict(json.loads(read_whole(path, MAX_TOKENIZER_SIZE))) if path.exists() else {}
+        return dict(json.loads(read_whole(path, MAX_TOKENIZER_SIZE))) if exists(path) else {}
     except (OSError, ValueError, TypeError, RecursionError) as e:
         raise ConfigError(f"cannot read {path}: {one_line(e)}", hint="download or save the model again") from None
 
 
 def find_vocabulary(folder: Path) -> Path | None:
     """The file of the tokenizer in a model's folder."""
-    return next((folder / name for name in VOCABULARIES if (folder / name).exists()), None)
+    return next((folder / name for name in VOCABULARIES if exists(folder / name)), None)
 
 
 def one_line(error: object) -> str:

@@ -10,6 +10,7 @@ from typing import Any, Literal, TypeVar
 from pydantic import BaseModel, Field, PositiveInt, ValidationError
 from tqdm import tqdm
 
+from quorate.infra.file_status import exists
 from quorate.schemas.errors import ConfigError
 from quorate.workers.models import _folder, _siglip
 from quorate.workers.models._build import Checkpoint, library
@@ -121,9 +122,9 @@ def download(repo: str) -> Path:
         raise WeightsUnavailable(cause, hint=hint, public=f"{cause} ({hint})")
     _kind(config, Path(name))  # before gigabytes are downloaded
     for weights in WEIGHTS:
-        bar = _HiddenBar if (folder / weights).exists() else None
+        bar = _HiddenBar if exists(folder / weights) else None
         snapshot_download(name, revision=folder.name, allow_patterns=file_patterns(weights), tqdm_class=bar)
-        if (folder / weights).exists():
+        if exists(folder / weights):
             break
     return folder
 
@@ -194,7 +195,7 @@ def _find_clip(folder: Path, config: _Config) -> Checkpoint:
 
 
 def _weights(folder: Path) -> Path:
-    weights = next((folder / name for name in WEIGHTS if (folder / name).exists()), None)
+    weights = next((folder / name for name in WEIGHTS if exists(folder / name)), None)
     if weights is None:
         hint = "save them as one file: model.save_pretrained(FOLDER, max_shard_size='16GB')"
         raise ConfigError(f"weights {folder}: there is no {' or '.join(WEIGHTS)}", hint=hint)

@@ -13,6 +13,7 @@ import torch
 from safetensors import SafetensorError, safe_open
 from safetensors.torch import load_file
 
+from quorate.infra.file_status import is_file
 from quorate.schemas.errors import ConfigError
 from quorate.workers.models._model_files import one_line as one_line  # noqa: PLC0414
 from quorate.workers.models._transformers_names import for_open_clip
@@ -62,7 +63,7 @@ def inspect(weights: Path) -> None:
     """Refuse a file that is missing, too large or plainly not weights, before it is read. Raises ConfigError."""
     try:
         size = weights.stat().st_size
-        if not weights.is_file() or size == 0 or size > MAX_SIZE:
+        if not is_file(weights) or size == 0 or size > MAX_SIZE:
             raise ConfigError(f"weights {weights}: not a file of 1 to {MAX_SIZE} bytes ({size})", hint=HINT)
         _refuse_text(weights)
         if _is_safetensors(weights):

@@ -18,6 +18,7 @@ import structlog
 from pydantic import Field, model_validator
 
 from quorate.infra import settings
+from quorate.infra.file_status import exists, is_dir
 from quorate.schemas.base import Frozen
 from quorate.schemas.errors import ConfigError
 from quorate.workers.models import _folder, _local_copies, _transformers
@@ -151,9 +152,9 @@ class OpenClip(Clip):
             copy = _local_copies.find(settings.read().weights, self.params.repo)
             return self._in(copy.folder if copy else _download_repo(self.params.repo), of_transformers=True)
         folder = Path(model.removeprefix(LOCAL)) if model.startswith(LOCAL) else where
-        if folder is None or (where is not None and not folder.is_dir()):
+        if folder is None or (where is not None and not is_dir(folder)):
             return self._named(where)
-        of_transformers = (folder / _transformers.CONFIG).exists() and not (folder / _folder.CONFIG).exists()
+        of_transformers = exists(folder / _transformers.CONFIG) and not exists(folder / _folder.CONFIG)
         return self._in(folder, of_transformers=of_transformers)
 
     def _in(self, folder: Path, *, of_transformers: bool) -> Checkpoint:
@@ -169,7 +170,7 @@ class OpenClip(Clip):
     def _named(self, where: Path | None) -> Checkpoint:
         """A named architecture with the weights of a tag or a file, and the preprocessing of the tag."""
         if self.params.model is None:
-            missing = "" if where and where.exists() else "it does not exist; "
+            missing = "" if where and exists(where) else "it does not exist; "
             raise ConfigError(f"weights {where}: {missing}a file also needs `model`, its open_clip name", hint=HINT)
         open_clip, name = library(), self.params.model
         architecture = _architecture(name)
