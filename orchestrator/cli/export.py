@@ -6,6 +6,7 @@ from typing import Any
 import click
 
 from quorate.infra import logs
+from quorate.infra.file_status import is_dir
 from quorate.infra.libraries import loading_torch
 from quorate.orchestrator.api.starting_message import print_starting
 from quorate.orchestrator.cli.options import FILE
@@ -31,7 +32,7 @@ def export(run: str, to: Path, *, onnx: bool, single_output: bool = False, **cho
     with result_folder(wanted := Wanted(run, **choice)) as found, status_line("writing and checking the export"):
         notes = bundle.export_file(found.file, wanted, to, onnx=onnx, single_output=single_output)
     holds = f"{to}/ holds {', '.join(sorted(p.name for p in to.iterdir()))}"
-    has_text_config = (to / "backbone" / "text_tower").is_dir()
+    has_text_config = is_dir(to / "backbone" / "text_tower")
     libraries = "torch, open_clip and transformers" if has_text_config else "torch and open_clip"
     use = f"`python {to / 'load.py'} IMAGE_OR_FOLDER...` needs only {libraries}"
     print_lines(stdout(), "\n".join([holds, *notes.splitlines(), use]), wrap=True)

@@ -26,6 +26,8 @@ from typing import Any
 HERE = os.path.dirname(os.path.abspath(__file__))
 PATH_MAX, SOCKET_PATH_MAX, OPEN_FILES = 1024, 104, 256
 ABSENT = ("/proc/", "/sys/", "/dev/shm/", "/dev/full/")
+STILL_THERE = ("/dev/shm/pym-", "/dev/shm/quorate-")
+"""The files of `multiprocessing`, and of a pytest that runs without the imitation. Both know that this is Linux."""
 WITH_ONE_PATH = ("stat", "lstat", "access", "open", "mkdir", "rmdir", "unlink", "remove", "scandir", "listdir", "chmod")
 _access, _listdir = os.access, os.listdir
 
@@ -65,7 +67,7 @@ def on_apfs(given: Any) -> Any:
         raise OSError(errno.ENAMETOOLONG, os.strerror(errno.ENAMETOOLONG), path)
     if os.fsencode(path).decode(errors="replace") != path:
         raise OSError(errno.EILSEQ, "Illegal byte sequence", path)
-    is_absent = f"{path}/".startswith(ABSENT) and "/pym-" not in path  # `multiprocessing` knows that this is Linux
+    is_absent = f"{path}/".startswith(ABSENT) and not path.startswith(STILL_THERE)
     found = f"/absent{path}" if is_absent else stored_spelling(path)
     return given if found == path else found
 
