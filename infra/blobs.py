@@ -140,8 +140,7 @@ class FileBlobs:
         folder = Path(self._path(prefix.rpartition("/")[0])) if "/" in prefix else self.root
         self._refuse_other_spelling(folder)
         errors: list[OSError] = []
-        paths = (Path(parent, file) for parent, _, files in os.walk(folder, onerror=errors.append) for file in files)
-        names = (path.relative_to(self.root).as_posix() for path in paths if is_file(path))
+        names = (path.relative_to(self.root).as_posix() for path in _files_below(folder, errors))
         yield from sorted(n for n in names if n.startswith(prefix) and not Path(n).name.startswith("."))
         for error in errors:
             if not means_absent(error):
@@ -190,3 +189,14 @@ def _write_file(path: str, data: bytes, *, if_absent: bool) -> None:
         raise BlobExists(f"{os.path.basename(path)}: written already") from None
     except OSError as e:
         raise BlobError(f"{os.path.basename(path)}: {e.strerror}") from e
+
+
+def _files_below(folder: Path, errors: list[OSError]) -> Iterator[Path]:
+    """The regular files that can be reached. errors: gets one for each folder or file that cannot."""
+    for parent, _, names in os.walk(folder, onerror=errors.append):
+        for name in names:
+            try:
+                if is_file(path := Path(parent, name)):
+                    yield path
+            except OSError as e:  # a folder may be listed, but not entered
+                errors.append(e)
