@@ -7,6 +7,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
+from PIL import Image
 
 from quorate.infra import settings
 from quorate.infra.blobs import FileBlobs
@@ -18,6 +19,7 @@ from quorate.orchestrator.reports.run_catalog import RunCatalog
 from quorate.orchestrator.storage._deletion import has_result, result_folders, stored_keys, unfinished_runs
 from quorate.schemas.errors import BlobError, DataError
 from quorate.workers.data.file_tree import is_folder
+from quorate.workers.data.image_folders import read_folders
 from quorate.workers.governance._run_files import private_state
 from quorate.workers.governance.approvals import Approvals
 from quorate.workers.governance.kept_results import KeptResults
@@ -40,9 +42,9 @@ def _as_in_python_3_14(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Itera
 
 
 @contextmanager
-def locked(folder: str) -> Iterator[None]:
+def locked(folder: str, mode: int = 0) -> Iterator[None]:
     os.makedirs(folder, exist_ok=True)
-    os.chmod(folder, 0)
+    os.chmod(folder, mode)
     try:
         with as_nobody():
             yield
@@ -63,6 +65,26 @@ def test_an_owner_behind_a_link_into_a_locked_folder_is_not_left_out() -> None:
     Path("owner").symlink_to("vault/owner")
     with locked("vault"), pytest.raises(DataError, match="cannot read owner: Permission denied"):
         is_folder(Path("owner"))
+
+
+def test_an_owner_whose_files_have_no_extension_is_not_left_out_in_silence() -> None:
+    def warnings(root: str) -> str:
+        return "".join(read_folders(Path(root), None, {}, None, layout=["{owner}/{class}/*"]).warnings)
+
+    for folder in ("data/berlin/cat", "data/berlin/dog", "data/rome/cat"):
+        os.makedirs(folder)
+        Image.new("RGB", (8, 8)).save(f"{folder}/IM1", "PNG")
+    Path("data/LICENSE").touch()
+    os.mkfifo("data/pipe")
+    assert not warnings("data")
+    os.chmod("data/rome/cat/IM1", 0)
+    with as_nobody():
+        assert "data/rome/cat/IM1: Permission denied" in warnings("data")
+        with pytest.raises(DataError, match="IM1: Permission denied"):
+            warnings("data/rome")
+    Path("data/paris").symlink_to("unmounted/paris")
+    assert "data/paris: a broken link" in warnings("data")
+    assert "data/paris: a broken link" in read_folders(Path("data"), None, {}, None, exclude=["rome"]).warnings[0]
 
 
 def test_a_link_to_itself_is_refused_as_a_mistake() -> None:
@@ -90,15 +112,18 @@ def test_a_locked_folder_is_not_an_empty_one(folder: str, ask: Callable[[], obje
         ask()
 
 
-def test_a_locked_run_of_the_store_is_named_and_does_not_hide_the_others() -> None:
+@pytest.mark.parametrize(("mode", "named"), [(0, "first/versions"), (0o644, "first/versions/1")])
+def test_a_locked_run_of_the_store_is_named_and_does_not_hide_the_others(mode: int, named: str) -> None:
     catalog = RunCatalog(settings.read())
     with tempfile.TemporaryDirectory() as root:  # a store uses absolute paths
         os.chmod(root, 0o755)
         catalog.blobs = blobs = FileBlobs(Path(root))
         os.makedirs(f"{root}/runs/second")
         blobs.put("runs/second/experiment.json", b"{}")
-        with locked(f"{root}/runs/first/versions"):
-            with pytest.raises(BlobError, match="first/versions: Permission denied"):
+        os.makedirs(f"{root}/runs/first/versions")
+        blobs.put("runs/first/versions/1", b"{}")
+        with locked(f"{root}/runs/first/versions", mode):
+            with pytest.raises(BlobError, match=f"{named}: Permission denied"):
                 stored_keys(blobs, "first")
             assert catalog.names() == unfinished_runs(blobs) == ["second"]
-    assert "first/versions: Permission denied" in catalog.problem
+    assert f"{named}: Permission denied" in catalog.problem

@@ -1,6 +1,7 @@
 """Lists all files under a folder, and tells the images from the rest."""
 
 import os
+import stat
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
@@ -11,7 +12,7 @@ from quorate.workers.data.other_sources import refuse_other_source
 from quorate.workers.data.path_patterns import Exclusions
 from quorate.workers.pixels import folder_walk
 from quorate.workers.pixels.decoding import counts_as_image
-from quorate.workers.pixels.folder_walk import MAX_DEPTH, SIDE_FILES, FolderError  # noqa: F401
+from quorate.workers.pixels.folder_walk import MAX_DEPTH, SIDE_FILES, FolderError
 
 MOST_SUFFIXES = 4
 """Kinds of files that a note names."""
@@ -37,6 +38,21 @@ class FileTree:
             kinds = Counter(Path(path).suffix.lower() or "no extension" for path in self.others)
             named = [kind for kind, _ in kinds.most_common(MOST_SUFFIXES)] + ["..."] * (len(kinds) > MOST_SUFFIXES)
             yield f"left out (not images): {len(self.others):,} ({', '.join(named)})"
+
+    def warnings(self) -> tuple[str, ...]:
+        """A sentence on the other files that cannot be opened: a DICOM file or a link to an owner has no extension."""
+        paths = (self.root / path for path in self.others if not SIDE_FILES.fullmatch(path))
+        problems = [f"{path}: {why}" for path in paths if (why := _why_unreadable(path))]
+        return tuple(left_out(problems, "unreadable, and may be images"))
+
+
+def _why_unreadable(path: Path) -> str | None:
+    try:
+        if stat.S_ISREG(path.stat().st_mode):  # opening a pipe could block forever
+            path.open("rb").close()
+    except OSError as e:
+        return "a broken link" if isinstance(e, FileNotFoundError) and os.path.islink(path) else e.strerror
+    return None
 
 
 def left_out(paths: Sequence[str], reason: str) -> list[str]:

@@ -22,7 +22,7 @@ from quorate.schemas.validation_errors import shorten, suggestion
 from quorate.workers.data._dicom_files import without_extras
 from quorate.workers.data._group_rules import Rules, with_groups
 from quorate.workers.data.field_roles import FieldRoles
-from quorate.workers.data.file_tree import excluded_notes, folder_entries, is_folder
+from quorate.workers.data.file_tree import FileTree, excluded_notes, folder_entries, is_folder
 from quorate.workers.data.images import (
     NO_DOMAIN,
     Images,
@@ -89,7 +89,7 @@ def read_folders(
     if expected is not None:
         _refuse_unexpected(root, listed, expected)
     listed, extras = without_extras(listed)
-    images = build_images(*check_files(listed, root, on_unreadable))
+    images = replace(build_images(*check_files(listed, root, on_unreadable)), warnings=listing.warnings)
     images = replace(images, ignored=listing.ignored, notes=(*listing.notes, *extras), splits=listing.splits)
     images = with_patients(with_groups(images, groups, root))
     if layout or split_lists:
@@ -110,7 +110,8 @@ def list_class_folders(
     if not listed:
         raise DataError(f"{root} contains no images", hint=LAYOUT)
     notes = tuple(excluded_notes(root, sorted(scan.excluded)))
-    return Listing(listed, scan.parts, notes, len(scan.ignored), tuple(map(normalise_name, scan.ambiguous)))
+    warnings = FileTree(root, others=sorted(scan.others)).warnings()
+    return Listing(listed, scan.parts, notes, len(scan.ignored), tuple(map(normalise_name, scan.ambiguous)), warnings)
 
 
 class ClassFolders(NamedTuple):
@@ -125,13 +126,14 @@ class FolderScan:
     """Finds domains, the split and classes among the folders of one data set.
 
     ignored: what operating systems left behind, and side files. excluded: what the patterns leave out below the root.
-    parts: folder names that are the split.
+    parts: folder names that are the split. others: the files beside folders, relative to the root.
     ambiguous: domains named like a part of a split, whether they are one or not.
     """
 
     def __init__(self, root: Path = Path(), exclude: Sequence[str] = ()) -> None:
         self._root, self._exclusions = root, Exclusions(exclude) if exclude else None
         self.excluded: set[str] = set()
+        self.others: set[str] = set()
         self.ignored: set[Path] = set()
         self.parts: dict[str, Part] = {}
         self.ambiguous: tuple[str, ...] = ()
@@ -215,6 +217,8 @@ class FolderScan:
                 folders.append(entry)
             elif entry.suffix.lower() in SUFFIXES:
                 raise DataError(f"{entry} is not in a class folder", hint=LAYOUT)
+            else:
+                self.others.add(os.path.relpath(entry, self._root))
         return folders
 
     def _is_notes(self, folder: Path, levels: int = 3) -> bool:

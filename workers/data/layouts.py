@@ -22,7 +22,7 @@ from quorate.workers.data.train_test_split import complete_split
 class Listing:
     """Images whose files were not opened yet. parts: the names of the split that they come with.
 
-    notes, ignored, splits: as in Images.
+    notes, ignored, splits, warnings: as in Images.
     """
 
     images: Sequence[ListedImage]
@@ -30,6 +30,7 @@ class Listing:
     notes: tuple[str, ...] = ()
     ignored: int = 0
     splits: tuple[str, ...] = ()
+    warnings: tuple[str, ...] = ()
 
 
 def list_layout(root: Path, layout: Sequence[str], exclude: Sequence[str]) -> Listing:
@@ -42,6 +43,7 @@ def list_layout(root: Path, layout: Sequence[str], exclude: Sequence[str]) -> Li
         parts=split_names(list(matched.values())),
         notes=(*left_out(outside, "outside the layout"), *tree.notes()),
         ignored=tree.ignored,
+        warnings=tree.warnings(),
     )
 
 
@@ -74,7 +76,8 @@ def refuse_without_images(tree: FileTree) -> None:
         return
     if tree.excluded:
         raise DataError(f"{tree.root} contains no images that are not excluded")
-    raise other_source(tree.root / path for path in tree.others) or DataError(f"{tree.root} contains no images")
+    message = "; ".join([f"{tree.root} contains no images", *tree.warnings()])
+    raise other_source(tree.root / path for path in tree.others) or DataError(message)
 
 
 def check_layout(layout: Sequence[str]) -> None:
