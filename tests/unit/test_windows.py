@@ -14,7 +14,9 @@ from quorate.schemas.errors import ConfigError, StoreError
 
 ROOT = Path(__file__).parents[2]
 WITHOUT_UNIX = """
-import asyncio, fcntl, os, signal, subprocess, sys, types
+import asyncio, fcntl, os, shutil, signal, subprocess, sys, types
+# As on Windows. The other way of rmtree needs O_NONBLOCK; the second name is that of Python 3.13.
+shutil._use_fd_functions, shutil._rmtree_impl = False, shutil._rmtree_unsafe
 
 def locking(file, kind, count):
     assert (kind, count, os.lseek(file, 0, os.SEEK_CUR)) == (2, 1, 2**30)
