@@ -47,6 +47,30 @@ IN_OTHER_FOLDERS = (
         "given_table huggingface icons levels masks reading search sheets split_lists summary table_rows tables",
     ),
     ("quorate.orchestrator.cli", "orchestrator.api", "findings launcher run_names signals starting_message"),
+    (
+        "quorate.orchestrator.discovery",
+        "orchestrator.discovery.propose",
+        "chosen_fields column_fields columns fields files folders given_table groups huggingface join_search "
+        "joined_fields layout_roles levels listed_columns masks other_files renames roles search sheets side_tables "
+        "split_lists table_patterns table_rows tables",
+    ),
+    (
+        "quorate.orchestrator.discovery",
+        "orchestrator.discovery.check",
+        "close_pairs copy_warnings data_warnings doubts group_advice icons image_shapes leak_checks role_advice trial",
+    ),
+    (
+        "quorate.orchestrator.discovery",
+        "orchestrator.discovery.show",
+        "confirmation field_list folder_list joint_experiment new_experiment open_question origins summary",
+    ),
+    (
+        "quorate.workers.data",
+        "workers.data.reading",
+        "_dicom_files _group_rules field_roles field_values file_tree image_folders image_index image_tables "
+        "image_texts joined_tables layouts name_parts name_words neighbours other_sources part_names path_fields "
+        "path_patterns patients table_columns table_paths table_scope unused_rows",
+    ),
     ("quorate.orchestrator.export", "orchestrator.use", "_backbone_copy _open_model client_model"),
     ("quorate.workers", "workers.inference", "adapter_file classifier onnx_model"),
     ("quorate.workers.data", "workers.pixels", "bit_depth decoding decoding_processes image_files image_transform"),

@@ -16,7 +16,7 @@ import quorate
 from benchmarks import markdown
 from benchmarks.photos.experiments import LAST_ONLY, Changes
 from quorate.infra import logs
-from quorate.orchestrator.discovery.new_experiment import MIN_UPDATES, TOLERANCE
+from quorate.orchestrator.discovery.show.new_experiment import MIN_UPDATES, TOLERANCE
 from quorate.schemas.report import Report
 
 SLOW_S = 50.0

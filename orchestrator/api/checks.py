@@ -10,9 +10,9 @@ from quorate.infra.settings import Settings
 from quorate.orchestrator.api._site_weights import check_copies
 from quorate.orchestrator.api.encoding_time import encoding_time
 from quorate.orchestrator.api.findings import Findings
-from quorate.orchestrator.discovery.data_warnings import data_warnings
-from quorate.orchestrator.discovery.image_shapes import describe_shapes
-from quorate.orchestrator.discovery.leak_checks import leak_warnings
+from quorate.orchestrator.discovery.check.data_warnings import data_warnings
+from quorate.orchestrator.discovery.check.image_shapes import describe_shapes
+from quorate.orchestrator.discovery.check.leak_checks import leak_warnings
 from quorate.orchestrator.experiment import _earlier_classes, preflight, starting_model
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.experiment.privacy_rules import privacy_warnings

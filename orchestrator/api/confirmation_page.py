@@ -5,14 +5,14 @@ from pathlib import Path
 
 from quorate.infra import settings
 from quorate.infra.files import os_errors, write_whole
-from quorate.orchestrator.discovery.confirmation import Confirmation
-from quorate.orchestrator.discovery.field_list import Row
-from quorate.orchestrator.discovery.fields import class_candidates
-from quorate.orchestrator.discovery.files import Files
-from quorate.orchestrator.discovery.new_experiment import Proposal, propose, run_name
-from quorate.orchestrator.discovery.open_question import OpenQuestion, open_question
 from quorate.orchestrator.discovery.options import Question
+from quorate.orchestrator.discovery.propose.fields import class_candidates
+from quorate.orchestrator.discovery.propose.files import Files
 from quorate.orchestrator.discovery.reading import Choices
+from quorate.orchestrator.discovery.show.confirmation import Confirmation
+from quorate.orchestrator.discovery.show.field_list import Row
+from quorate.orchestrator.discovery.show.new_experiment import Proposal, propose, run_name
+from quorate.orchestrator.discovery.show.open_question import OpenQuestion, open_question
 from quorate.orchestrator.reports.html.field_pictures import FieldPictures, field_pictures
 from quorate.orchestrator.reports.html.reading_page import Asked, question_page, reading_page
 from quorate.schemas.errors import ConfigError, DataError

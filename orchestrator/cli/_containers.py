@@ -51,7 +51,7 @@ def prepare(images: Path, experiment: Path, host_folder: str, unless: str, optio
 def _propose(images: Path, experiment: Path, host_folder: Path, options: str) -> None:
     """Run `quorate init`, and name the run after the host's folder."""
     from quorate.orchestrator.cli.init import init  # noqa: PLC0415
-    from quorate.orchestrator.discovery.new_experiment import run_name  # noqa: PLC0415
+    from quorate.orchestrator.discovery.show.new_experiment import run_name  # noqa: PLC0415
 
     try:
         words = [str(images), "--to", str(experiment), "--force", *shlex.split(options)]

@@ -13,8 +13,8 @@ from quorate.infra.site_access import keyed_settings
 from quorate.infra.sites._classes import announced
 from quorate.orchestrator.api.findings import Findings
 from quorate.orchestrator.cli.site_checks import check_sites
-from quorate.orchestrator.discovery.joint_experiment import MASKS_FROM, joint_experiment
-from quorate.orchestrator.discovery.new_experiment import run_name
+from quorate.orchestrator.discovery.show.joint_experiment import MASKS_FROM, joint_experiment
+from quorate.orchestrator.discovery.show.new_experiment import run_name
 from quorate.orchestrator.formatting import counted, listed, plain, print_lines, stdout
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import HUB_NAME, Experiment

@@ -15,10 +15,10 @@ from quorate.orchestrator.formatting import plain
 from quorate.schemas.errors import DataError
 
 if TYPE_CHECKING:
-    from quorate.orchestrator.discovery.field_list import Row
-    from quorate.orchestrator.discovery.files import Files
-    from quorate.orchestrator.discovery.open_question import OpenQuestion
     from quorate.orchestrator.discovery.options import Answer, Option
+    from quorate.orchestrator.discovery.propose.files import Files
+    from quorate.orchestrator.discovery.show.field_list import Row
+    from quorate.orchestrator.discovery.show.open_question import OpenQuestion
 
 ROLES = ("class", "owner", "group", "split")
 NONE = "none"
@@ -41,8 +41,8 @@ def answer_to(question: "OpenQuestion", page: Path | None, *, is_wanted: bool) -
 
     Without a terminal it prints what there is to choose, and raises that DataError.
     """
-    from quorate.orchestrator.discovery.field_list import list_of  # noqa: PLC0415
     from quorate.orchestrator.discovery.options import Question  # noqa: PLC0415
+    from quorate.orchestrator.discovery.show.field_list import list_of  # noqa: PLC0415
 
     error, rows, files = question.error, question.rows, question.files
     can_ask = is_terminal() and (isinstance(error, Question) or (is_wanted and rows))
@@ -62,8 +62,8 @@ def ask_roles(rows: Sequence["Row"], files: "Files", shown: "Option | None" = No
 
     shown: the answer whose reading the user has seen. It counts unless the user names other classes.
     """
-    from quorate.orchestrator.discovery.field_list import list_of  # noqa: PLC0415
     from quorate.orchestrator.discovery.options import Option  # noqa: PLC0415
+    from quorate.orchestrator.discovery.show.field_list import list_of  # noqa: PLC0415
 
     if not rows:
         raise DataError(f"{files.source} has no fields to list", hint="leave out --choose; --role can name a column")

@@ -18,9 +18,9 @@ from quorate.orchestrator.formatting import counted, plain, print_error
 from quorate.schemas.errors import ConfigError, DataError
 
 if TYPE_CHECKING:
-    from quorate.orchestrator.discovery.new_experiment import Proposal
     from quorate.orchestrator.discovery.options import Option
     from quorate.orchestrator.discovery.reading import Choices
+    from quorate.orchestrator.discovery.show.new_experiment import Proposal
 
 _MOST_ERRORS = 10
 
@@ -90,7 +90,7 @@ def init(  # noqa: PLR0917
 
 def _for_images(images: Path, to: Path | None, choices: "Choices", *, force: bool, site: bool, choose: bool) -> None:
     from quorate.orchestrator.api.confirmation_page import page_beside, write_confirmation  # noqa: PLC0415
-    from quorate.orchestrator.discovery.new_experiment import run_name  # noqa: PLC0415
+    from quorate.orchestrator.discovery.show.new_experiment import run_name  # noqa: PLC0415
 
     name = run_name(images)
     target = to or Path("site.yaml" if site else f"{name}.yaml")
@@ -135,7 +135,7 @@ def _last_of(error: DataError) -> DataError:
 
 def _propose(images: Path, target: Path, name: str | None, choices: "Choices", *, choose: bool = False) -> "Proposal":
     """The proposal for an experiment of this name, or else for a site. In a terminal, questions are asked."""
-    from quorate.orchestrator.discovery.new_experiment import propose, propose_site  # noqa: PLC0415
+    from quorate.orchestrator.discovery.show.new_experiment import propose, propose_site  # noqa: PLC0415
     from quorate.workers.data._opened_once import remembering_files  # noqa: PLC0415
 
     path, cache = _relative(images, target.absolute().parent), settings.read().cache
@@ -154,8 +154,8 @@ def _propose(images: Path, target: Path, name: str | None, choices: "Choices", *
 def _answer(error: DataError, images: Path, target: Path, choices: "Choices", *, site: bool, choose: bool) -> "Option":
     """Show what is known, also on the page, and ask. Raises that error if nobody can answer."""
     from quorate.orchestrator.api.confirmation_page import page_beside, write_question  # noqa: PLC0415
-    from quorate.orchestrator.discovery.new_experiment import run_name  # noqa: PLC0415
-    from quorate.orchestrator.discovery.open_question import open_question  # noqa: PLC0415
+    from quorate.orchestrator.discovery.show.new_experiment import run_name  # noqa: PLC0415
+    from quorate.orchestrator.discovery.show.open_question import open_question  # noqa: PLC0415
 
     error.message = error.message.replace(f"{os.getcwd()}{os.sep}", "")
     question = open_question(error, images, choices, settings.read().cache, is_site=site)

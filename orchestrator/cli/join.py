@@ -131,7 +131,7 @@ def _check_data(invitation: Invitation, images: Path | None) -> None:
 
 def _write_site_file(images: Path) -> None:
     from quorate.orchestrator.api.confirmation_page import page_beside, write_confirmation  # noqa: PLC0415
-    from quorate.orchestrator.discovery.new_experiment import propose_site, run_name  # noqa: PLC0415
+    from quorate.orchestrator.discovery.show.new_experiment import propose_site, run_name  # noqa: PLC0415
 
     try:
         proposal = propose_site(images, str(images), settings.read().cache)

@@ -50,7 +50,7 @@ def review(images: Path, to: Path | None, force: bool, pictures: int, backbone: 
         raise ConfigError("--force would discard the corrections that --apply takes", hint="leave one of them out")
     print_starting(None)
     from quorate.orchestrator.discovery.labelled import read_labelled  # noqa: PLC0415
-    from quorate.orchestrator.discovery.new_experiment import run_name  # noqa: PLC0415
+    from quorate.orchestrator.discovery.show.new_experiment import run_name  # noqa: PLC0415
     from quorate.orchestrator.monitoring._encoding_status import showing_encoding  # noqa: PLC0415
     from quorate.orchestrator.use.review import checked, guards  # noqa: PLC0415
 

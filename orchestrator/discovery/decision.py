@@ -8,24 +8,24 @@ from dataclasses import dataclass, replace
 from itertools import chain
 from pathlib import Path
 
-from quorate.orchestrator.discovery.columns import divide_alike
-from quorate.orchestrator.discovery.doubts import STRAY, Doubt
-from quorate.orchestrator.discovery.field_list import class_answers, values_of
-from quorate.orchestrator.discovery.fields import ColumnField, Field, PathField, class_candidates
-from quorate.orchestrator.discovery.files import Files
+from quorate.orchestrator.discovery.check.doubts import STRAY, Doubt
+from quorate.orchestrator.discovery.check.trial import Trial, try_reading
 from quorate.orchestrator.discovery.option_hints import with_options
 from quorate.orchestrator.discovery.options import Answer, Option, Question, either
-from quorate.orchestrator.discovery.other_files import with_caveats
+from quorate.orchestrator.discovery.propose.columns import divide_alike
+from quorate.orchestrator.discovery.propose.fields import ColumnField, Field, PathField, class_candidates
+from quorate.orchestrator.discovery.propose.files import Files
+from quorate.orchestrator.discovery.propose.other_files import with_caveats
+from quorate.orchestrator.discovery.propose.search import readings_of
+from quorate.orchestrator.discovery.propose.tables import tables_among
 from quorate.orchestrator.discovery.reading import Choices, Reading
-from quorate.orchestrator.discovery.search import readings_of
-from quorate.orchestrator.discovery.tables import tables_among
-from quorate.orchestrator.discovery.trial import Trial, try_reading
+from quorate.orchestrator.discovery.show.field_list import class_answers, values_of
 from quorate.orchestrator.discovery.twins import signature
 from quorate.orchestrator.formatting import counted, listed
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.workers.data._opened_once import remembering_files
 from quorate.workers.data.images import Images
-from quorate.workers.data.path_patterns import literal
+from quorate.workers.data.reading.path_patterns import literal
 
 WINDOWS = "cp1252"
 

@@ -11,31 +11,36 @@ import numpy as np
 
 from quorate.infra.file_status import is_dir
 from quorate.infra.formats.yaml_files import read_mapping
-from quorate.orchestrator.discovery.data_warnings import missing_value_warning
+from quorate.orchestrator.discovery.check.data_warnings import missing_value_warning
+from quorate.orchestrator.discovery.check.trial import Trial, read_with_groups
 from quorate.orchestrator.discovery.decision import Decision, DoubtfulReading, decide
-from quorate.orchestrator.discovery.files import Files
-from quorate.orchestrator.discovery.groups import named_rules
 from quorate.orchestrator.discovery.options import Question
-from quorate.orchestrator.discovery.origins import origins, other_files_warnings, unused_tables, unused_tables_nearby
+from quorate.orchestrator.discovery.propose.files import Files
+from quorate.orchestrator.discovery.propose.groups import named_rules
+from quorate.orchestrator.discovery.propose.search import _UNLABELLED, readings_of
 from quorate.orchestrator.discovery.reading import Choices, Reading
-from quorate.orchestrator.discovery.search import _UNLABELLED, readings_of
-from quorate.orchestrator.discovery.trial import Trial, read_with_groups
+from quorate.orchestrator.discovery.show.origins import (
+    origins,
+    other_files_warnings,
+    unused_tables,
+    unused_tables_nearby,
+)
 from quorate.orchestrator.discovery.true_labels import check_truth, in_form, tables_of
 from quorate.orchestrator.discovery.twins import signature
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.experiment import Data, Experiment, SiteData
 from quorate.schemas.names import matching_name, separator_variants
 from quorate.schemas.objective import Objective
-from quorate.workers.data._group_rules import parse_rule, with_groups
 from quorate.workers.data._opened_once import remembering_files
-from quorate.workers.data.file_tree import left_out
 from quorate.workers.data.group_split import units_of
 from quorate.workers.data.image_copies import with_copies
-from quorate.workers.data.image_tables import MAYBE_MISSING
 from quorate.workers.data.images import NO_DOMAIN, Images, Indices, ListedImage, build_images, why_unreadable
 from quorate.workers.data.owners import Owner, Owners, read_images
-from quorate.workers.data.patients import with_patients
-from quorate.workers.data.table_columns import whole_numbers
+from quorate.workers.data.reading.file_tree import left_out
+from quorate.workers.data.reading.group_rules import parse_rule, with_groups
+from quorate.workers.data.reading.image_tables import MAYBE_MISSING
+from quorate.workers.data.reading.patients import with_patients
+from quorate.workers.data.reading.table_columns import whole_numbers
 from quorate.workers.data.train_test_split import all_for_testing
 
 MISREADINGS = ("drops", "copies", "storage", "stray", "measurements", "spelling")

@@ -10,10 +10,10 @@ from typing import Any, Self
 from quorate.infra.formats.text_encoding import text_encoding
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.validation_errors import suggestion
-from quorate.workers.data.field_roles import SELECTIONS
-from quorate.workers.data.layouts import check_layout
-from quorate.workers.data.path_patterns import Exclusions
-from quorate.workers.data.table_columns import COLUMNS, TARGETS
+from quorate.workers.data.reading.field_roles import SELECTIONS
+from quorate.workers.data.reading.layouts import check_layout
+from quorate.workers.data.reading.path_patterns import Exclusions
+from quorate.workers.data.reading.table_columns import COLUMNS, TARGETS
 from quorate.workers.data.train_test_split import PARTS
 
 COLUMN_OF = {"class": "label", "owner": "client", "group": "group", "split": "split", "domain": "domain"}

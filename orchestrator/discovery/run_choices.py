@@ -5,12 +5,12 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Any, Self
 
-from quorate.orchestrator.discovery.layout_roles import field_in
 from quorate.orchestrator.discovery.options import Option
+from quorate.orchestrator.discovery.propose.layout_roles import field_in
 from quorate.orchestrator.discovery.reading import COLUMN_OF
-from quorate.workers.data._group_rules import as_tuple
-from quorate.workers.data.field_values import table_of
-from quorate.workers.data.path_fields import PATH_FIELD
+from quorate.workers.data.reading.field_values import table_of
+from quorate.workers.data.reading.group_rules import as_tuple
+from quorate.workers.data.reading.path_fields import PATH_FIELD
 
 
 @dataclass(frozen=True)

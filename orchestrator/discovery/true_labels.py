@@ -7,21 +7,21 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from quorate.infra.file_status import is_dir
-from quorate.orchestrator.discovery.columns import label_rank
+from quorate.orchestrator.discovery.check.trial import read
 from quorate.orchestrator.discovery.decision import Decision
 from quorate.orchestrator.discovery.options import Answer, Option, Question
+from quorate.orchestrator.discovery.propose.columns import label_rank
+from quorate.orchestrator.discovery.propose.search import MOST_OTHERS, search
+from quorate.orchestrator.discovery.propose.sheets import Sheet
 from quorate.orchestrator.discovery.reading import Choices, Reading
-from quorate.orchestrator.discovery.search import MOST_OTHERS, search
-from quorate.orchestrator.discovery.sheets import Sheet
-from quorate.orchestrator.discovery.trial import read
 from quorate.orchestrator.formatting import counted
 from quorate.schemas.errors import DataError
 from quorate.schemas.experiment import Data
 from quorate.schemas.names import reading as plain_name
-from quorate.workers.data.image_tables import table_files
-from quorate.workers.data.image_texts import FLAGS
 from quorate.workers.data.images import Images
-from quorate.workers.data.table_columns import TARGETS, ImageTable, plain
+from quorate.workers.data.reading.image_tables import table_files
+from quorate.workers.data.reading.image_texts import FLAGS
+from quorate.workers.data.reading.table_columns import TARGETS, ImageTable, plain
 from quorate.workers.datasets.csv import Csv
 
 ANSWERS = re.compile(r"predict|suggest|(?<![a-z])preds?(?![a-z])")

@@ -8,7 +8,7 @@ from quorate.orchestrator.storage.commits import Commits
 from quorate.schemas.base import canonical
 from quorate.schemas.experiment import Experiment, Setting
 from quorate.schemas.run_records import Commit
-from quorate.workers.data.part_names import part_named
+from quorate.workers.data.reading.part_names import part_named
 
 
 def as_begun(experiment: Experiment, last: Commit | None) -> Experiment:

@@ -19,7 +19,7 @@ from safetensors.torch import load_file
 
 import quorate
 from quorate.orchestrator.api.functions import read
-from quorate.orchestrator.discovery.new_experiment import DOWNLOAD
+from quorate.orchestrator.discovery.show.new_experiment import DOWNLOAD
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.export._card_limits import IN_FLOAT32
 from quorate.schemas.errors import ConfigError

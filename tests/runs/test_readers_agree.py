@@ -14,9 +14,9 @@ import numpy as np
 import pytest
 import yaml
 
-from quorate.orchestrator.discovery.fields import PathFields
-from quorate.orchestrator.discovery.groups import SUBJECT_PATTERNS
-from quorate.orchestrator.discovery.layout_roles import group_pattern
+from quorate.orchestrator.discovery.propose.fields import PathFields
+from quorate.orchestrator.discovery.propose.groups import SUBJECT_PATTERNS
+from quorate.orchestrator.discovery.propose.layout_roles import group_pattern
 from quorate.orchestrator.use.predicting.group_names import by_pattern
 from quorate.schemas.errors import DataError
 from quorate.schemas.experiment import Data

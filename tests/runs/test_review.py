@@ -19,7 +19,7 @@ from quorate.orchestrator.discovery.reading import Choices
 from quorate.orchestrator.use.review import left_out_scores as ridge
 from quorate.orchestrator.use.review import suspects
 from quorate.schemas.errors import ConfigError, DataError
-from quorate.workers.data.image_tables import read_table
+from quorate.workers.data.reading.image_tables import read_table
 from tests.support.api_experiments import TOY, asked
 from tests.support.site_federation import command, site_in
 from tests.support.toys import paint

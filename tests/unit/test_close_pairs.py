@@ -9,8 +9,8 @@ import numpy as np
 import pytest
 from PIL import Image
 
-from quorate.orchestrator.discovery import close_pairs
-from quorate.orchestrator.discovery.close_pairs import closest_pairs, pairs_warning
+from quorate.orchestrator.discovery.check import close_pairs
+from quorate.orchestrator.discovery.check.close_pairs import closest_pairs, pairs_warning
 from quorate.workers.data.images import NO_DOMAIN, Images, build_images
 from quorate.workers.pixels import image_files
 from tests.support.alike_images import bursts, listed, scene

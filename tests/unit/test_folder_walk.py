@@ -10,7 +10,7 @@ import pytest
 
 from quorate.orchestrator.export import decoding_copy
 from quorate.schemas.errors import DataError
-from quorate.workers.data.file_tree import list_files
+from quorate.workers.data.reading.file_tree import list_files
 from quorate.workers.pixels import folder_walk
 from quorate.workers.pixels.decoding import find_images
 from tests.support.layouts import photos, texts

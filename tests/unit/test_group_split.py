@@ -14,7 +14,7 @@ from structlog.testing import capture_logs
 from quorate.infra.clock import VirtualClock
 from quorate.infra.state import FileState
 from quorate.infra.stream import FileStream
-from quorate.orchestrator.discovery.leak_checks import leak_warnings
+from quorate.orchestrator.discovery.check.leak_checks import leak_warnings
 from quorate.schemas.base import Choice, Frozen, canonical
 from quorate.schemas.errors import DataError
 from quorate.schemas.experiment import Data, Setting, SiteData

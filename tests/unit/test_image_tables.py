@@ -11,9 +11,9 @@ from PIL import Image
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import DataError
 from quorate.schemas.experiment import Data
-from quorate.workers.data.image_tables import read_table
 from quorate.workers.data.images import NO_DOMAIN, read_folder
 from quorate.workers.data.owners import Owners, read_owners
+from quorate.workers.data.reading.image_tables import read_table
 from quorate.workers.pixels.decoding import MAX_FILE_SIZE
 from quorate.workers.plugins import load
 from tests.support.toys import paint, table

@@ -11,7 +11,7 @@ from pydicom import uid
 
 import quorate
 from quorate.orchestrator.cli.init import init
-from quorate.orchestrator.discovery.doubts import _is_misspelt
+from quorate.orchestrator.discovery.check.doubts import _is_misspelt
 from quorate.schemas.errors import DataError
 from quorate.workers.data.image_copies import with_copies
 from quorate.workers.data.owners import owners_of

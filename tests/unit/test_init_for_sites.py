@@ -7,7 +7,7 @@ import pytest
 from quorate.infra.access.key_folder import KeyFolder
 from quorate.infra.sites.address import FILE, PublicAddress
 from quorate.orchestrator.cli import _init_for_sites
-from quorate.orchestrator.discovery.joint_experiment import joint_experiment
+from quorate.orchestrator.discovery.show.joint_experiment import joint_experiment
 from quorate.orchestrator.experiment.loader import plan, read_experiment
 from tests.support.site_federation import command
 from tests.support.toys import paint

@@ -14,8 +14,8 @@ import quorate
 from quorate.orchestrator.cli.data import data
 from quorate.schemas.errors import DataError, PluginError
 from quorate.schemas.experiment import Data
-from quorate.workers.data._group_rules import NamePattern
 from quorate.workers.data.owners import read_images
+from quorate.workers.data.reading.group_rules import NamePattern
 from tests.support.layouts import Found, found, photos, table
 from tests.support.scans import scans
 

@@ -16,7 +16,7 @@ from quorate.orchestrator.cli.init import init
 from quorate.orchestrator.discovery.labelled import read_labelled
 from quorate.orchestrator.discovery.reading import Choices
 from quorate.schemas.errors import ConfigError, DataError
-from quorate.workers.data.image_index import ImageIndex
+from quorate.workers.data.reading.image_index import ImageIndex
 from tests.support.layouts import Found, found, photos, table, texts
 
 

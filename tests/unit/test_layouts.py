@@ -15,7 +15,7 @@ from quorate.schemas.experiment import Data
 from quorate.schemas.names import separator_variants
 from quorate.schemas.splits import SplitChanges
 from quorate.workers.data.images import Images
-from quorate.workers.data.path_patterns import Exclusions, PathPattern
+from quorate.workers.data.reading.path_patterns import Exclusions, PathPattern
 from quorate.workers.data.run_split import Splitter
 from quorate.workers.plugins import load
 from tests.support.dicom_files import dicom

@@ -8,15 +8,15 @@ import numpy as np
 import pytest
 from PIL import ExifTags, Image
 
-from quorate.orchestrator.discovery.files import Files
-from quorate.orchestrator.discovery.origins import origins, unused_tables
+from quorate.orchestrator.discovery.propose.files import Files
 from quorate.orchestrator.discovery.reading import Choices
+from quorate.orchestrator.discovery.show.origins import origins, unused_tables
 from quorate.schemas.errors import DataError, PluginError
 from quorate.schemas.experiment import Data
-from quorate.workers.data._group_rules import with_groups
 from quorate.workers.data.images import NO_DOMAIN, Images
-from quorate.workers.data.neighbours import NeighbourRule, has_numbers, has_times
 from quorate.workers.data.owners import owners_of, read_images
+from quorate.workers.data.reading.group_rules import with_groups
+from quorate.workers.data.reading.neighbours import NeighbourRule, has_numbers, has_times
 from quorate.workers.datasets.folder import Folder
 
 

@@ -10,7 +10,7 @@ import numpy as np
 import pytest
 from PIL import Image
 
-from quorate.orchestrator.discovery.close_pairs import closest_pairs
+from quorate.orchestrator.discovery.check.close_pairs import closest_pairs
 from quorate.orchestrator.reports.html import reading_page as module
 from quorate.schemas.experiment import Data
 from quorate.workers.data.images import NO_CLASS, Images, build_images

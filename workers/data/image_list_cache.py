@@ -73,6 +73,7 @@ class ImageListCache:
 def _to_json(images: Images) -> dict[str, Any]:
     """Fields with their default are left out, so that workers that do not know them can read the list."""
     values = {f.name: value for f in fields(Images) if (value := getattr(images, f.name)) is not f.default}
+    values.pop("findings", None)
     paths = {name: [str(path) for path in getattr(images, name)] for name in ("paths", "skipped")}
     return values | paths | {"labels": images.labels.tolist()}
 

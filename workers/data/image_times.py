@@ -14,8 +14,8 @@ from PIL.ExifTags import Base
 from quorate.infra.files import open_regular
 from quorate.workers.data._opened_once import remembered
 from quorate.workers.data.exif_tags import ExifTags
-from quorate.workers.data.name_words import words
 from quorate.workers.data.plain_headers import plain_header
+from quorate.workers.data.reading.name_words import words
 from quorate.workers.pixels import decoding
 
 _TIME = re.compile(

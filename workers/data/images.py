@@ -8,7 +8,7 @@ import os
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any, Literal, NamedTuple
 
@@ -20,6 +20,7 @@ from quorate.schemas.errors import DataError
 from quorate.schemas.names import alike, difference, normalise_name, reading
 from quorate.schemas.objective import Objective
 from quorate.workers.data._opened_once import remembered
+from quorate.workers.data.findings import Finding
 from quorate.workers.data.path_list import PathList
 from quorate.workers.data.plain_headers import plain_header
 from quorate.workers.pixels import image_files
@@ -52,7 +53,7 @@ class Images:
     groups: the group of each image, or empty. The usual split keeps a group together: variants of one drawing, say.
     skipped: files that were left out because they cannot be read. They are not moved.
     ignored: the number of files and folders that do not belong to the data. notes: sentences on how the data were read.
-    warnings: sentences on what may be wrong with that.
+    warnings: sentences on what may be wrong with that. findings: both with their kinds; not in a stored list.
     splits: domains with the name of a part of a split, e.g. `test`. They may be either.
     texts: all labels or all captions of each image, unless the objective is `single_label`. `labels` then only serves
     to divide the images.
@@ -84,9 +85,16 @@ class Images:
     is_val_added: bool = False
     is_pinned: bool = False
     warnings: tuple[str, ...] = ()
+    findings: tuple[Finding, ...] = field(default=(), compare=False, repr=False)
 
     def __len__(self) -> int:
         return len(self.paths)
+
+    def with_findings(self, *findings: Finding) -> "Images":
+        """The images with further findings, whose sentences are added to `notes` and `warnings`."""
+        notes = (*self.notes, *(str(own) for own in findings if own.level != "warning"))
+        warnings = (*self.warnings, *(str(own) for own in findings if own.level == "warning"))
+        return replace(self, findings=(*self.findings, *findings), notes=notes, warnings=warnings)
 
     def take(self, indices: Indices) -> "Images":
         """Only these images, in this order. The classes stay."""
@@ -175,7 +183,7 @@ def spellings(kind: str, names: Iterable[str]) -> dict[str, str]:
 
 def read_folder(root: Path, on_unreadable: OnUnreadable = "fail") -> Images:
     """The images of `<root>/<domain>/<class>/<file>`. `image_folders.read_folders` can do more."""
-    from quorate.workers.data.image_folders import read_folders  # noqa: PLC0415  it builds on this module
+    from quorate.workers.data.reading.image_folders import read_folders  # noqa: PLC0415  it builds on this module
 
     return read_folders(root, None, {}, None, on_unreadable)
 

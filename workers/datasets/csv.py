@@ -7,13 +7,20 @@ from pydantic import AfterValidator, Field, model_validator
 
 from quorate.infra.formats.text_encoding import text_encoding
 from quorate.schemas.base import Frozen, Label, Plugin
-from quorate.workers.data._group_rules import Rules
-from quorate.workers.data.field_roles import FieldRoles, RoleFields
-from quorate.workers.data.image_tables import TARGETS, Column, ImageTable, index_images, open_image_table, read_table
 from quorate.workers.data.images import Images, OnUnreadable
-from quorate.workers.data.joined_tables import Join
-from quorate.workers.data.layouts import check_layout, with_split
-from quorate.workers.data.path_patterns import PathPattern, Pattern
+from quorate.workers.data.reading.field_roles import FieldRoles, RoleFields
+from quorate.workers.data.reading.group_rules import Rules
+from quorate.workers.data.reading.image_tables import (
+    TARGETS,
+    Column,
+    ImageTable,
+    index_images,
+    open_image_table,
+    read_table,
+)
+from quorate.workers.data.reading.joined_tables import Join
+from quorate.workers.data.reading.layouts import check_layout, with_split
+from quorate.workers.data.reading.path_patterns import PathPattern, Pattern
 
 
 class Csv(Plugin):

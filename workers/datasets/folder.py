@@ -6,13 +6,13 @@ from typing import Self
 from pydantic import Field, model_validator
 
 from quorate.schemas.base import Frozen, Label, Plugin
-from quorate.workers.data._group_rules import Rules
-from quorate.workers.data.field_roles import FieldRoles, RoleFields
-from quorate.workers.data.image_folders import Expected, read_folders
 from quorate.workers.data.images import Images, OnUnreadable
-from quorate.workers.data.joined_tables import Join
-from quorate.workers.data.layouts import check_layout
-from quorate.workers.data.path_patterns import PathPattern, Pattern
+from quorate.workers.data.reading.field_roles import FieldRoles, RoleFields
+from quorate.workers.data.reading.group_rules import Rules
+from quorate.workers.data.reading.image_folders import Expected, read_folders
+from quorate.workers.data.reading.joined_tables import Join
+from quorate.workers.data.reading.layouts import check_layout
+from quorate.workers.data.reading.path_patterns import PathPattern, Pattern
 
 
 class Folder(Plugin):

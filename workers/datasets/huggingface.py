@@ -13,10 +13,10 @@ from quorate.schemas.base import Frozen, digest
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.objective import Objective
 from quorate.schemas.validation_errors import suggestion
-from quorate.workers.data.image_tables import parse_cell
-from quorate.workers.data.image_texts import build_with_texts, split_labels, without_vector
 from quorate.workers.data.images import NO_DOMAIN, Images, ListedImage, OnUnreadable, Part, build_images, check_files
-from quorate.workers.data.part_names import part_named
+from quorate.workers.data.reading.image_tables import parse_cell
+from quorate.workers.data.reading.image_texts import build_with_texts, split_labels, without_vector
+from quorate.workers.data.reading.part_names import part_named
 from quorate.workers.data.train_test_split import complete_split
 from quorate.workers.pixels.decoding import SUFFIXES
 

@@ -7,8 +7,8 @@ from unicodedata import normalize
 
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.names import reading
-from quorate.workers.data._group_rules import NamePattern
-from quorate.workers.data.path_patterns import PathPattern, has_fields
+from quorate.workers.data.reading.group_rules import NamePattern
+from quorate.workers.data.reading.path_patterns import PathPattern, has_fields
 
 GroupOf = Callable[[Path], str]
 """The name of an image's group; empty if it has none."""

@@ -9,7 +9,7 @@ from quorate.orchestrator.use.predicting.group_names import GroupOf, Rule, by_fo
 from quorate.orchestrator.use.predicting.table_groups import TableGroups
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.validation_errors import shorten
-from quorate.workers.data.patients import PatientFinder
+from quorate.workers.data.reading.patients import PatientFinder
 
 _OTHER_SOURCES = "use --per folder, a pattern or --table"
 

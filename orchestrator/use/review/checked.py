@@ -15,9 +15,9 @@ from quorate.orchestrator.discovery.labelled import Labelled
 from quorate.orchestrator.formatting import counted
 from quorate.orchestrator.use.review.corrections import CHECKED, OWN_COLUMNS, separator_of
 from quorate.schemas.errors import ConfigError, DataError
-from quorate.workers.data.image_tables import parse_cell
-from quorate.workers.data.image_texts import split_labels
-from quorate.workers.data.table_paths import TablePaths
+from quorate.workers.data.reading.image_tables import parse_cell
+from quorate.workers.data.reading.image_texts import split_labels
+from quorate.workers.data.reading.table_paths import TablePaths
 
 
 @dataclass(frozen=True)

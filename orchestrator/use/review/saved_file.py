@@ -19,7 +19,7 @@ from quorate.orchestrator.discovery.labelled import Labelled
 from quorate.orchestrator.use.review.checked import Row, file_key, labels_in, read_rows
 from quorate.orchestrator.use.review.corrections import CHECKED, encoded, path_cell, separator_of
 from quorate.schemas.errors import ConfigError, DataError
-from quorate.workers.data.image_tables import parse_cell
+from quorate.workers.data.reading.image_tables import parse_cell
 
 
 @dataclass(frozen=True)

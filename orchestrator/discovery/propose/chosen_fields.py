@@ -1,0 +1,152 @@
+"""Looks up the fields that `--role` names, and writes them as the parameters `roles` and `tables`."""
+
+from collections.abc import Collection, Iterator, Sequence
+from typing import Any, NamedTuple
+
+from quorate.orchestrator.discovery.options import Option
+from quorate.orchestrator.discovery.propose.column_fields import full_name
+from quorate.orchestrator.discovery.propose.fields import ColumnField, Field
+from quorate.orchestrator.discovery.propose.files import Files
+from quorate.orchestrator.discovery.propose.tables import JOINED_NAME
+from quorate.orchestrator.discovery.reading import ROLES
+from quorate.schemas.errors import ConfigError, DataError
+from quorate.schemas.validation_errors import suggestion
+from quorate.workers.data.reading.field_roles import SELECTIONS, selection
+from quorate.workers.data.reading.field_values import table_of
+from quorate.workers.data.reading.neighbours import NeighbourRule
+from quorate.workers.data.reading.part_names import parts_of
+from quorate.workers.data.reading.table_columns import plain
+
+NEIGHBOURS = "neighbours:"
+
+
+class Chosen(NamedTuple):
+    """One `--role`. fields: those that `+` joins. values: those that select a part of the split, as in `=1,2`."""
+
+    role: str
+    fields: Sequence[Field]
+    values: str = ""
+
+    @property
+    def written(self) -> str:
+        """How the parameter `roles` writes it."""
+        return "+".join(field.written for field in self.fields) + self.values
+
+    @property
+    def columns(self) -> list[ColumnField]:
+        """The fields that are in tables."""
+        return [field for field in self.fields if isinstance(field, ColumnField)]
+
+
+class ChosenFields:
+    """All fields that the user has named, the classes first. Raises ConfigError, DataError."""
+
+    def __init__(self, files: Files) -> None:
+        self._files = files
+        self.all: list[Chosen] = []
+        self.neighbours: list[NeighbourRule] = []
+        for role in ROLES:
+            for text in files.choices.roles.get(role, ()):
+                if role == "group" and text.startswith(NEIGHBOURS):
+                    self.neighbours.append(_neighbours(text))
+                else:
+                    self.all.append(self._chosen(role, text))
+        self._check_split()
+
+    def add_split_of_classes(self) -> None:
+        """If the classes are in tables such as `{split}.txt`, these give the split too."""
+        tables = {field.table for own in self.of("class") for field in own.columns}
+        lists = (own for own in self._files.columns if {own.table} == tables and not own.column)
+        self.all += [Chosen("split", [field]) for field in lists if field.gives_split] if tables else []
+
+    def of(self, *roles: str) -> list[Chosen]:
+        """Those with these roles."""
+        return [own for own in self.all if own.role in roles]
+
+    def values(self, role: str) -> list[str]:
+        """For each image the value of the first of a role's fields that it has."""
+        lists = [
+            own.fields[0].values if len(own.fields) == 1 else self._files.joined.values.of(own.written)
+            for own in self.of(role)
+        ]
+        return [next(filter(None, values), "") for values in zip(*lists, strict=True)]
+
+    def params(self, chosen: Collection[Chosen]) -> dict[str, Any]:
+        """The parameters that give some of the fields their roles."""
+        roles = {own.role: _short([same.written for same in chosen if same.role == own.role]) for own in chosen}
+        tables = dict(table for own in chosen for field in own.columns for table in self._tables(field.written))
+        return {key: value for key, value in {"roles": roles, "tables": tables}.items() if value}
+
+    def _tables(self, name: str) -> Iterator[tuple[str, dict[str, Any]]]:
+        """The table of a field, and those through which it is joined."""
+        joins = self._files.joined.joins
+        while table := table_of(name, joins):
+            join = joins[table]
+            yield (
+                table,
+                join.model_dump(mode="json", exclude_defaults=True) | ({"key": _short(join.key)} if join.key else {}),
+            )
+            name = join.matches or ""
+
+    def _chosen(self, role: str, text: str) -> Chosen:
+        name = selection(text)[0] if role in SELECTIONS else text
+        fields = [found] if (found := self._field(name, role)) else [self._known(own) for own in name.split("+")]
+        chosen = Chosen(role, fields, text.removeprefix(name))
+        if empty := next((field for field in fields if not field.counts), None):
+            raise DataError(f"no image has the field {empty.name}", hint=f"one of them is {self._files.tree.images[0]}")
+        if role in SELECTIONS and not chosen.values and len(fields[0].counts) > 1:
+            example = Option(roles={role: (f"{name}={max(fields[0].counts)}",)})
+            raise ConfigError(
+                f"--role {role}={name} needs some values of that field", hint=f"write {example}, for example"
+            )
+        values = {value.removesuffix(".0") for field in chosen.columns for value in field.counts}
+        if role == "class" and len(chosen.columns) > 1 and {"-1"} < values <= {"-1", "0", "1"}:
+            raise DataError(f"{name}: -1 may mean no, or uncertain", hint="choose one column, or write only 0 and 1")
+        return chosen
+
+    def _check_split(self) -> None:
+        values = [value for own in self.of("split") for value in own.fields[0].counts]
+        if values and "train" not in parts_of(values).values():
+            name = self.of("split")[0].fields[0].name
+            example = Option(roles={"test": (f"{name}={max(values)}",)})
+            message = f"{name} has no value such as train and test, but {', '.join(sorted(values)[:4])}"
+            raise DataError(message, hint=f"name the test images instead, as in {example}")
+
+    def _field(self, name: str, role: str = "") -> Field | None:
+        files = self._files
+        try:
+            if (found := files.paths.named(name)) and (found.counts or not self._called(name, files.columns)):
+                return found
+        except ValueError as e:
+            raise ConfigError(f"the field {name}: {e}") from None
+        columns, table = self._called(name, files.columns), name.partition(":")[0]
+        if not columns and JOINED_NAME.fullmatch(table) and "+" not in table:
+            columns = self._called(name, files.joined.of_pattern(table))
+        taken = [field for own in self.of("class") for field in own.columns]
+        of_classes = {field.table for field in taken}
+        columns = [field for field in columns if role != "class" or field not in taken] or columns
+        return min(columns, key=lambda field: field.table not in of_classes, default=None)
+
+    def _called(self, name: str, columns: Sequence[ColumnField]) -> list[ColumnField]:
+        root = self._files.tree.root
+        return [field for field in columns if plain(name) in (plain(field.title), plain(full_name(field, root)))]
+
+    def _known(self, name: str) -> Field:
+        if found := self._field(name):
+            return found
+        hint = suggestion(name, [own.name for own in self._files.fields])
+        for problem in [*self._files.joined.problems, *self._files.tables.problems][:1]:
+            hint += f"; a table is not used: {problem}"
+        raise ConfigError(f"there is no field {name!r}", hint=hint)
+
+
+def _neighbours(name: str) -> NeighbourRule:
+    try:
+        return NeighbourRule.model_validate({"neighbours": name.removeprefix(NEIGHBOURS)})
+    except ValueError:
+        hint = "write neighbours:20 for blocks of 20 running numbers, or neighbours:5min for visits"
+        raise ConfigError(f"--role group={name} names no count and no duration", hint=hint) from None
+
+
+def _short(texts: Sequence[str]) -> str | list[str]:
+    return texts[0] if len(texts) == 1 else list(texts)

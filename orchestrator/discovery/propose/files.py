@@ -1,0 +1,142 @@
+"""The files that a user has named: the images without their masks, the tables, and the fields of both."""
+
+import os
+from collections.abc import Iterable
+from contextlib import suppress
+from dataclasses import replace
+from functools import cached_property
+from pathlib import Path
+
+from quorate.infra.file_status import exists, is_dir, is_file
+from quorate.infra.formats import json_tables
+from quorate.orchestrator.discovery.propose.column_fields import column_fields, with_clear_names
+from quorate.orchestrator.discovery.propose.fields import ColumnField, Field, PathFields
+from quorate.orchestrator.discovery.propose.given_table import images_folder, table_family
+from quorate.orchestrator.discovery.propose.huggingface import is_huggingface
+from quorate.orchestrator.discovery.propose.joined_fields import JoinedFields
+from quorate.orchestrator.discovery.propose.listed_columns import listed_columns
+from quorate.orchestrator.discovery.propose.masks import find_masks, masks_among
+from quorate.orchestrator.discovery.propose.sheets import shape
+from quorate.orchestrator.discovery.propose.tables import JOINED_NAME, TABLE_NAME, Family, TableSearch, tables_among
+from quorate.orchestrator.discovery.reading import Choices
+from quorate.schemas.errors import DataError
+from quorate.workers.data._opened_once import remembered
+from quorate.workers.data.reading.file_tree import FileTree, folder_entries, list_files
+from quorate.workers.data.reading.image_index import ImageIndex
+from quorate.workers.data.reading.layouts import match_layout
+from quorate.workers.data.reading.path_patterns import has_fields
+
+MOST_SIDE_TABLES = 20
+"""Tables in and beside the folder whose columns are fields, even if they have no labels."""
+
+ANY_SIZE, SIZE_PER_IMAGE = 500_000, 500
+"""Bytes. A larger file is probably a log, so a join is looked for only if the user names it."""
+
+MOST_JOINED = 30
+"""Further tables, lists and JSON files for which a join is looked for."""
+
+
+class _Listing:
+    """What does not depend on the roles, so that a question and its answers can share it. Raises DataError."""
+
+    def __init__(self, source: Path, is_table: bool, choices: Choices) -> None:
+        root = choices.root or images_folder(source, choices.encoding) if is_table else source
+        tree, self._layout = list_files(root, choices.exclude), choices.layout
+        self.is_huggingface = not (is_table or choices.layout) and is_huggingface(tree)
+        self.masks = [] if self.is_huggingface else find_masks(tree.root, tree.images)
+        self.masked = masks_among(tree.images, self.masks)
+        masked = set(self.masked)
+        self.tree = replace(tree, images=[path for path in tree.images if path not in masked])
+
+    @cached_property
+    def index(self) -> ImageIndex:
+        return ImageIndex(self.tree.root, match_layout(self.tree, self._layout))
+
+
+@remembered
+def _listed(arguments: tuple[Path, bool, Choices]) -> _Listing:
+    return _Listing(*arguments)
+
+
+class Files:
+    """The files of a folder, or of the folder that a table names. Raises DataError.
+
+    masks: patterns for the files in `masked`, which `tree` no longer has.
+    """
+
+    def __init__(self, source: Path, choices: Choices) -> None:
+        self.source, self.choices = source, choices
+        self.is_table = not is_dir(source) and (exists(source) or has_fields(str(source)))
+        if choices.root and not self.is_table:
+            raise DataError(f"{source} is no table", hint="leave out --root, which says where a table's images are")
+        listing = _listed((source, self.is_table, replace(choices, columns={}, classes={}, roles={})))
+        self.tree, self.masks, self.masked = listing.tree, listing.masks, listing.masked
+        self.is_huggingface = listing.is_huggingface
+        self.tables = TableSearch(self.tree, choices, lambda: listing.index)
+
+    @cached_property
+    def families(self) -> list[Family]:
+        """The table that the user has named, or those in the folder that may have labels. Raises DataError."""
+        return [table_family(self.source, self.tables)] if self.is_table else self.tables.families()
+
+    @cached_property
+    def side_tables(self) -> list[Path]:
+        """The tables in the tree, and those beside its root."""
+        return [path for path in self._all_tables if path.suffix.lower() not in (".txt", *json_tables.SUFFIXES)][
+            :MOST_SIDE_TABLES
+        ]
+
+    @cached_property
+    def _all_tables(self) -> list[Path]:
+        trees, above = [self.tree], self.tree.root.parent
+        with suppress(DataError):
+            trees.append(FileTree(above, others=[entry.name for entry in folder_entries(above)]))
+        files = (
+            tree.root / path
+            for tree in trees
+            for name in (TABLE_NAME, JOINED_NAME)
+            for path in tables_among(tree, name)
+        )
+        return [file for file in dict.fromkeys(files) if is_file(file)]
+
+    @cached_property
+    def paths(self) -> PathFields:
+        """The fields in the paths of the images."""
+        return PathFields(self.tree.images)
+
+    @cached_property
+    def _direct_columns(self) -> list[ColumnField]:
+        return column_fields(self.tables, self.families, self.side_tables)
+
+    @cached_property
+    def joined(self) -> JoinedFields:
+        """Knows how each table is joined to the images. Raises DataError."""
+        return JoinedFields(self.tree, self.paths, self._direct_columns, self.choices)
+
+    @cached_property
+    def columns(self) -> list[ColumnField]:
+        """The columns of all tables that can be joined to the images. Raises DataError."""
+        direct = self._direct_columns
+        known = {field.table for field in direct} | {own.sheet.file for f in self.families for own, _ in f.members}
+        largest = ANY_SIZE + SIZE_PER_IMAGE * len(self.tree.images)
+        others = [file for file in self._all_tables if file not in known and file.stat().st_size <= largest]
+        alike = {shape(str(file)): file for file in reversed(others)}.values()
+        others.sort(key=lambda file: file not in alike)
+        return with_clear_names([*direct, *self.joined.fields(others[:MOST_JOINED])], self.tree.root)
+
+    @cached_property
+    def fields(self) -> list[Field]:
+        """The fields that are worth showing. Raises DataError."""
+        if self.is_huggingface or not self.tree.images:
+            return []
+        in_paths = self.paths.listed()
+        return [*in_paths, *listed_columns(self.columns, self.families, in_paths)]
+
+    def places(self, paths: Iterable[Path]) -> list[int | None]:
+        """Where these images are among those of the tree, and so among the values of a field."""
+        start = len(os.path.join(self.tree.root, ""))
+        return [self._places.get(os.fspath(path)[start:].replace(os.sep, "/")) for path in paths]
+
+    @cached_property
+    def _places(self) -> dict[str, int]:
+        return {path: place for place, path in enumerate(self.tree.images)}

@@ -1,0 +1,168 @@
+"""The fields of lists, and of tables that name no images themselves, but patients, ids or numbers of classes."""
+
+import re
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from functools import cached_property, partial
+from itertools import islice
+from pathlib import Path
+from posixpath import basename, dirname
+
+from quorate.orchestrator.discovery.propose.fields import ColumnField, PathFields, below
+from quorate.orchestrator.discovery.propose.join_search import MOST_KEYS, JoinSearch, Target
+from quorate.orchestrator.discovery.propose.side_tables import sample
+from quorate.orchestrator.discovery.propose.table_patterns import split_patterns
+from quorate.orchestrator.discovery.reading import Choices
+from quorate.schemas.errors import DataError
+from quorate.workers.data.reading.field_values import FieldValues
+from quorate.workers.data.reading.file_tree import FileTree
+from quorate.workers.data.reading.image_index import ImageIndex
+from quorate.workers.data.reading.joined_tables import Join, key_of
+from quorate.workers.data.reading.layouts import matching_files
+from quorate.workers.data.reading.part_names import part_named, parts_of, parts_within
+from quorate.workers.data.reading.path_fields import PathValues
+from quorate.workers.data.reading.path_patterns import Exclusions
+from quorate.workers.data.reading.table_columns import column_indices, plain
+
+FIRST_TABLES = 6
+"""The tables of a pattern that show how all are joined."""
+
+MOST_COLUMNS = 60
+"""The columns of such a table that become fields."""
+
+PROBABILITY = re.compile(r"0\.0*[1-9]")
+STARTS_WITH_PART = re.compile(r"(.*/)?\{split\}[^/]*(\.\w+)")
+
+
+class JoinedFields:
+    """Joins further tables to the images of a tree. known: the columns of the tables that name the images.
+
+    problems: why tables that fit the images cannot be read.
+    """
+
+    def __init__(self, tree: FileTree, paths: PathFields, known: Sequence[ColumnField], choices: Choices) -> None:
+        self._tree, self._paths = tree, paths
+        self._search = partial(JoinSearch, encoding=choices.encoding, key=choices.columns.get("path"))
+        self._index = ImageIndex(tree.root, {path: {} for path in tree.images})
+        self.problems: list[DataError] = []
+        self._known = list(known)
+        self._exclusions = Exclusions(choices.exclude)
+        joins = {below(field.table, tree.root): field.join for field in known}
+        self.joins = {table: self._without_excluded(table, join) for table, join in joins.items()}
+        self.values = FieldValues(self._index, self.joins)
+
+    def fields(self, files: Sequence[Path]) -> list[ColumnField]:
+        """The fields of those of the files that can be joined, and of all tables that give a split together."""
+        searches, found = {}, list[ColumnField]()
+        for file in files:
+            with suppress(DataError):
+                searches[below(file, self._tree.root)] = self._search(file)
+        for table, search in searches.items():
+            found += self._of_table(table, search.to_images(self._index))
+        for _ in range(2):  # a table may refer to another one
+            for table, search in searches.items():
+                if table not in self.joins:
+                    found += self._of_table(table, self._to_fields(table, search, [*self._known, *found]))
+        return [*self._of_splits([*self._known, *found]), *found]
+
+    def of_pattern(self, pattern: str) -> list[ColumnField]:
+        """The fields of the tables that a user names: first that of their names. Raises DataError."""
+        if pattern not in self.joins:
+            files = matching_files(self._tree.root / pattern, reads_json=True)
+            joins = filter(None, map(self._join_of, islice(files, FIRST_TABLES)))
+            if not (join := min(joins, key=lambda own: own.header, default=None)):  # one list may begin with a remark
+                raise DataError(f"{pattern} names none of the images", hint=f"one of them is {self._tree.images[0]}")
+            self.joins[pattern] = self._without_excluded(pattern, join)
+        return [self._field(pattern, ""), *self._columns(pattern)]
+
+    def _without_excluded(self, pattern: str, join: Join) -> Join:
+        """The join without the tables that are excluded. If all are, the user has named them on purpose."""
+        if not self._tree.excluded:
+            return join
+        paths = [below(file, self._tree.root) for file in join.files(self._tree.root, pattern)]
+        skipped = tuple(filter(self._exclusions.covers, paths))
+        return join if len(skipped) == len(paths) else join.model_copy(update={"skip_tables": skipped})
+
+    def _join_of(self, file: Path) -> Join | None:
+        if (table := below(file, self._tree.root)) in self.joins:
+            return self.joins[table]
+        search = self._search(file)
+        return search.to_images(self._index) or self._to_fields(table, search, self._known, is_named=True)
+
+    @cached_property
+    def _in_paths(self) -> list[Target]:
+        some = PathValues(sample(self._tree.images))
+        return [Target(str(own), some.at(own), partial(self._paths.values.at, own)) for own in self._paths.places()]
+
+    def _to_fields(
+        self, table: str, search: JoinSearch, columns: Sequence[ColumnField], *, is_named: bool = False
+    ) -> Join | None:
+        columns = [field for field in columns if not any(map(PROBABILITY.match, field.counts))]  # these are no keys
+        targets = [Target.of(field) for field in columns if field.column and len(field.counts) > 1][: 3 * MOST_KEYS]
+        numbers = {own.name: own.keys for own in targets if "".join(own.some).isdecimal()}
+        if search.is_list and not parts_within(basename(table)) and (join := search.by_row_numbers(numbers)):
+            return join  # the names of numbered classes
+        join = search.to_fields(
+            [*targets, *self._in_paths], may_be_part=is_named or bool(parts_within(basename(table)))
+        )
+        return join or search.by_row_numbers(numbers | self._numbers_beside(table))
+
+    def _numbers_beside(self, table: str) -> dict[str, set[str]]:
+        """The keys of each field of the paths that has numbers, in the folder of a table if that has images."""
+        start = f"{dirname(table)}/"
+        places = [i for i, path in enumerate(self._tree.images) if path.startswith(start)]
+        targets = [own for own in self._in_paths if 2 * sum(map(str.isdecimal, own.some)) > len(own.some)]
+        found = {}
+        for target in targets:
+            values = self.values.of(target.name) if places else ()
+            keys = {key_of(values[i]) for i in places} or target.keys
+            found[target.name] = set(filter(str.isdecimal, keys))
+        return found
+
+    def _of_table(self, table: str, join: Join | None) -> list[ColumnField]:
+        """Its columns; a plain list is a field itself."""
+        if join:
+            self.joins[table] = join
+            try:
+                return self._columns(table) or [self._field(table, "")]
+            except DataError as e:
+                self.problems.append(e)
+        return []
+
+    def _of_splits(self, single: Sequence[ColumnField]) -> Iterator[ColumnField]:
+        """A field for each set of tables such as `train.txt` and `test.txt`, with their columns if these are new."""
+        known = list(self.joins)
+        patterns = list(dict.fromkeys(text for table in known for text in split_patterns(table)))
+        wide = [f"**/{{split}}*{found[2]}" for text in patterns if (found := STARTS_WITH_PART.fullmatch(text))]
+        most = 0
+        for pattern in dict.fromkeys([*patterns, *wide]):
+            with suppress(DataError):
+                files = matching_files(self._tree.root / pattern, reads_json=True)
+                if not {"train"} < {part_named(fields.get("split", "")) for fields in files.values()}:
+                    continue
+                whole, *columns = self.of_pattern(pattern)
+                is_needless = pattern in wide and whole.counts.total() <= most
+                if {"train"} < set(parts_of(whole.counts).values()) and not is_needless:
+                    most = max(most, whole.counts.total())
+                    tables = {whole.table, *files}
+                    largest = max((f.counts.total() for f in single if f.table in tables and f.column), default=0)
+                    yield from (
+                        whole,
+                        *(field for field in columns if field.counts.total() > largest and pattern not in known),
+                    )
+
+    def _columns(self, table: str) -> list[ColumnField]:
+        header = self.values.table(table).header[:MOST_COLUMNS]
+        keys = [
+            column_indices(header).get(plain(key))
+            for key in self.joins[table].key
+            if not key.isdecimal() or not self.joins[table].header
+        ]
+        return [self._field(table, title) for place, title in enumerate(header) if place not in keys]
+
+    def _field(self, table: str, column: str) -> ColumnField:
+        written = f"{table}:{column}" if column else table
+        values = self.values.of(written)
+        return ColumnField(
+            column or table, values, written, column or table, self._tree.root / table, column, self.joins[table]
+        )

@@ -1,0 +1,104 @@
+"""Notices text files that list the images of each part of a split, such as `real_train.txt`."""
+
+import re
+from collections import defaultdict
+from collections.abc import Collection, Sequence
+from pathlib import Path
+
+from quorate.infra.files import open_regular
+from quorate.orchestrator.discovery.propose.table_rows import parts_in
+from quorate.orchestrator.discovery.propose.tables import without_side_files
+from quorate.orchestrator.discovery.reading import Reading
+from quorate.orchestrator.formatting import listed
+from quorate.schemas.errors import DataError
+from quorate.workers.data.images import NO_DOMAIN, ListedImage
+from quorate.workers.data.reading.file_tree import FileTree
+from quorate.workers.data.reading.image_index import ImageIndex
+from quorate.workers.data.reading.layouts import Listing, match_layout, with_split_lists
+from quorate.workers.data.reading.part_names import PART_NAME, part_named
+from quorate.workers.data.reading.path_patterns import PathPattern, first_match, literal
+
+LIST_NAME = re.compile(rf"(.*/)?([^/]*[ _-])??({PART_NAME})([ _-]?(?:list|files|split)?\.(?:txt|lst|csv))", re.I)
+LOOSE_NAME = re.compile(rf"(.*[ _-])?(?i:{PART_NAME}(list|val)?)(?![a-z]).*")
+"""The name of a list with further words, such as `trainCT_COVID.txt`. It may be no split, so it is only named."""
+
+CURE = "add --role split=PATTERN, with {split} in place of train or test"
+
+DEPTH, MOST_OPENED, MOST_NAMED = 6, 200, 12
+"""How deep lists are looked for, how many text files are opened for that, and how many unused lists are named."""
+
+COVERED = 0.9
+"""Lists are used if they name at least this share of the images."""
+
+
+def with_lists(reading: Reading, tree: FileTree) -> Reading:
+    """The reading with the split that lists with plain names give, or with notes on why they give none."""
+    if reading.name != "folder" or "{split" in str(reading.params["layout"]):
+        return reading
+    notes = []
+    for pattern in _patterns(tree):
+        if not (problem := _problem(pattern, reading, tree)):
+            return reading.changed({"split_lists": pattern})
+        notes.append(f"the split in {pattern} is not used: {problem}")
+    return reading.changed({}, *notes)
+
+
+def unused_lists(tree: FileTree, used: Collection[Path]) -> list[str]:
+    """A line on the text files that seem to give a split and are not among these, or none."""
+    lists = [path for path in _lists(tree) if tree.root / path not in used]
+    return [f"not used as a split: {listed(lists, MOST_NAMED)} (to keep it, {CURE})"] if lists else []
+
+
+def _problem(pattern: str, reading: Reading, tree: FileTree) -> str:
+    """Why these lists give no split of nearly all images; empty if they do."""
+    images = [ListedImage(NO_DOMAIN, "", tree.root / path) for path in match_layout(tree, reading.params["layout"])]
+    try:
+        covered = len(with_split_lists(Listing(images), tree.root, pattern).images)
+    except DataError as e:
+        return e.message
+    return "" if covered >= COVERED * len(images) else f"it lists only {covered:,} of {len(images):,} images"
+
+
+def _outside(patterns: Sequence[str], lists: Sequence[str]) -> list[str]:
+    """The lists that no pattern matches."""
+    try:
+        compiled = list(map(PathPattern, patterns))
+    except ValueError as e:
+        raise DataError(str(e)) from None
+    return [path for path in lists if first_match(compiled, path) is None]
+
+
+def _lists(tree: FileTree) -> list[str]:
+    """The text files that seem to give a split. One with the name of an image belongs to that image."""
+    files = [path for path in tree.others if path.lower().endswith((".txt", ".lst")) and path.count("/") <= DEPTH]
+    files = [path for path in without_side_files(files, tree) if _names_a_part(Path(path).name)]
+    index = ImageIndex(tree.root, {path: {} for path in tree.images} if files else {})
+    return [path for path in files[:MOST_OPENED] if "split" in path.lower() or _begins_with_image(path, index)]
+
+
+def _names_a_part(name: str) -> bool:
+    return bool(parts_in(name) or LOOSE_NAME.fullmatch(name))
+
+
+def _begins_with_image(path: str, index: ImageIndex) -> bool:
+    try:
+        with open_regular(index.root / path) as file:
+            first = file.readline(4096).decode("utf-8-sig", errors="replace").strip()
+    except OSError:
+        return False
+    without_label = first.rpartition(" ")[0]
+    return any(index.named(text) for text in (first, without_label, re.split(r"[\s,;]", first)[0]) if text)
+
+
+def _patterns(tree: FileTree) -> list[str]:
+    """A pattern for each set of lists that has one for training and another one."""
+    parts, unclear = defaultdict(set), []
+    for found in filter(None, map(LIST_NAME.fullmatch, tree.others)):
+        folder, prefix, part, ending = (text or "" for text in found.groups())
+        if parts_in(prefix):  # `train_wo_test.txt` is not the list for the test
+            unclear.append(found[0])
+            continue
+        parts[f"{literal(folder)}{'*' + prefix[-1] if prefix else ''}{{split}}{ending}"].add(part_named(part))
+    return [
+        pattern for pattern, found in parts.items() if {"train"} < found and _outside([pattern], unclear) == unclear
+    ]

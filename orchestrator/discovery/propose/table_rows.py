@@ -1,0 +1,98 @@
+"""Finds the image of each row of a table, also where the same name occurs in several folders."""
+
+import os
+import re
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from functools import cache
+from pathlib import Path
+from posixpath import dirname
+
+from quorate.orchestrator.discovery.options import Answer, Option, Question
+from quorate.orchestrator.discovery.propose.columns import Columns
+from quorate.orchestrator.discovery.propose.sheets import Sheet
+from quorate.schemas.errors import DataError
+from quorate.workers.data.images import Part
+from quorate.workers.data.reading.image_index import ImageIndex
+from quorate.workers.data.reading.part_names import part_named
+from quorate.workers.data.reading.path_patterns import Fields, literal
+from quorate.workers.data.reading.table_paths import TablePaths
+
+
+@dataclass(frozen=True)
+class Row:
+    """The image that a row names. is_exact: its cell is the path. is_unique: no other image has that name.
+
+    rival: another image that fits just as well.
+    """
+
+    path: str
+    label: str
+    is_exact: bool
+    is_unique: bool
+    rival: str = ""
+
+    def question(self, table: Path) -> DataError:
+        """Asks which folder the table means."""
+        return Question(f"{table}: a row may mean {self.path} or {self.rival}", _as_layouts(self.path, self.rival))
+
+
+def rival_folders(sheet: Sheet, fields: Fields, index: ImageIndex) -> list[Answer]:
+    """The options that choose between two folders which fit a table equally well; usually there are none."""
+    return next((_as_layouts(path, rival) for path, _, rival in _matches(sheet, fields, index) if rival), [])
+
+
+def _as_layouts(*paths: str) -> list[Answer]:
+    return [(Option(layout=(f"{literal(dirname(path))}/*".removeprefix("/"),)), "") for path in paths]
+
+
+def rows_of(columns: Columns, fields: Fields, index: ImageIndex) -> Iterator[Row]:
+    """The rows that name an image. fields: what the table's path says."""
+    sheet, paths = columns.sheet, TablePaths(columns.sheet.file.parent)
+    cells, root = sheet.values(sheet.path), os.path.join(index.root, "")
+    rows = zip(cells, columns.labels or [""] * len(cells), _matches(sheet, fields, index), strict=True)
+    for cell, label, (path, is_unique, rival) in rows:
+        if path:
+            is_exact = not sheet.folders and str(paths.find(cell)) == root + path.replace("/", os.sep)
+            yield Row(path, label, is_exact, is_unique, rival)
+
+
+def images_of(columns: Columns, fields: Fields, index: ImageIndex) -> list[str]:
+    """The image of each row, also of those without a label; empty for a row that names none."""
+    return [path for path, _, _ in _matches(columns.whole, fields, index)]
+
+
+def _matches(sheet: Sheet, fields: Fields, index: ImageIndex) -> Iterator[tuple[str, bool, str]]:
+    """For each row its image, whether no other has that name, and another that fits just as well.
+
+    Of several images, that one counts whose folders are named like the table, lie beside it, or have most of its rows.
+    """
+    table = Path(os.path.relpath(sheet.file, index.root)).as_posix()
+    candidates = list(_candidates(sheet.values(sheet.path), f"{dirname(table)}/", index))
+    rows_in = Counter(path.rpartition("/")[0] for found in candidates for path in found)
+
+    @cache
+    def fit(folder: str) -> tuple[int, bool, int]:
+        is_owners = fields.get("owner", "/").lower() in folder.lower().split("/")
+        is_beside = f"{folder}/".startswith(f"{dirname(table)}/") and bool(folder)
+        return is_owners + len(parts_in(table) & parts_in(folder)), is_beside, rows_in[folder]
+
+    for found in candidates:
+        path, *others = sorted(found, key=lambda own: fit(dirname(own)), reverse=True) if found[1:] else found or [""]
+        yield path, not others, next((other for other in others if fit(dirname(other)) == fit(dirname(path))), "")
+
+
+def _candidates(cells: Sequence[str], folder: str, index: ImageIndex) -> Iterator[list[str]]:
+    """The images that each cell may mean. A copy in the table's own folder counts beside its original."""
+    has_images = any(path.startswith(folder) for path in index.images)
+    for cell in cells:
+        found = index.named(cell) if cell else []
+        if has_images and len(found) == 1 and not found[0].startswith(folder):
+            found = found + [path for path in index.with_copies(cell, {}) if path.startswith(folder)]
+        yield found
+
+
+def parts_in(path: str) -> set[Part]:
+    """The parts of a split that the words of a path name."""
+    return {part for word in re.split(r"[\W_]+", path) if (part := part_named(word))}

@@ -1,0 +1,247 @@
+"""Readings in which one table gives the classes, or one for each owner or part of the split."""
+
+import re
+from collections import Counter
+from collections.abc import Callable, Mapping, Sequence
+from functools import cached_property
+from pathlib import Path
+from posixpath import basename, splitext
+from typing import Any, NamedTuple
+
+from quorate.orchestrator.discovery.propose.columns import MOST_OPTIONS, ROLE_NAMES, Columns, divide_alike, label_rank
+from quorate.orchestrator.discovery.propose.levels import Level, layout_of, levels_of, role
+from quorate.orchestrator.discovery.propose.sheets import read_sheet, shape
+from quorate.orchestrator.discovery.propose.table_patterns import table_patterns
+from quorate.orchestrator.discovery.propose.table_rows import Row, parts_in, rows_of
+from quorate.orchestrator.discovery.reading import Choices, Reading
+from quorate.schemas.errors import DataError
+from quorate.workers.data.reading.file_tree import FileTree
+from quorate.workers.data.reading.image_index import ImageIndex
+from quorate.workers.data.reading.layouts import match_layout, matching_files
+from quorate.workers.data.reading.part_names import part_named
+from quorate.workers.data.reading.path_patterns import Fields, PathPattern
+from quorate.workers.data.reading.table_columns import plain
+
+TABLE_NAME = re.compile(r".*\.(csv|tsv|txt|lst|xlsx?|xlsb|ods)", re.IGNORECASE)
+JOINED_NAME = re.compile(rf"{TABLE_NAME.pattern}|.*\.jsonl?", re.IGNORECASE)
+NOT_LABELS = re.compile(r"submission|predictions?|readme|licen[sc]e|requirements", re.IGNORECASE)
+CLEAR_LABEL = re.compile(r"label|class|diagnosis|dx|target", re.IGNORECASE)
+"""With such a word in its name, a column overrules folders that could be classes."""
+
+MOST_TABLES = 200
+"""Files that are tried as tables, the highest in the tree first."""
+
+MOST_ALIKE = 5
+"""If so many workbooks whose names differ only in numbers name no image, the others are not opened."""
+
+FEW_NAMESAKES = 5
+"""If more files of one type have the names of images, they are side files and not tables."""
+
+
+class Family(NamedTuple):
+    """Tables that one set of parameters reads. file: their path or pattern. members: each with its path's fields.
+
+    skipped: the files that the pattern matches too, but that have no labels or are excluded.
+    """
+
+    file: Path
+    members: Sequence[tuple[Columns, Fields]]
+    skipped: Sequence[str] = ()
+
+    @property
+    def flags(self) -> list[str]:
+        """The columns with 0 or 1 for one class each. A table may lack some of them."""
+        return list(dict.fromkeys(name for columns, _ in self.members for name in columns.flags))
+
+    def lacks_somewhere(self, flag: str) -> bool:
+        """Whether this is one of these columns, and a table lacks it."""
+        headers = (map(plain, columns.whole.header) for columns, _ in self.members)
+        return flag in self.flags and any(plain(flag) not in header for header in headers)
+
+    @property
+    def has_labels_with_spaces(self) -> bool:
+        """Whether some lines of `path label` have further words. A few short lines only lack a third cell."""
+        sheets = (columns.whole for columns, _ in self.members if not columns.whole.has_header)
+        lengths = [list(map(len, sheet.rows)) for sheet in sheets if sheet.file.suffix != ".csv"]
+        uneven = (own for own in lengths if min(own) == 2 < max(own))
+        return any(own[0] < max(own) or 4 * own.count(2) > len(own) for own in uneven)
+
+
+class TableSearch:
+    """Finds the tables that name the images of a tree. problems: why files could not be read as tables."""
+
+    def __init__(self, tree: FileTree, choices: Choices, index: Callable[[], ImageIndex] | None = None) -> None:
+        self.tree, self.choices, self._shared_index = tree, choices, index
+        self.problems: list[DataError] = []
+        self._opened: dict[Path, Columns | None] = {}
+
+    @cached_property
+    def index(self) -> ImageIndex:
+        """The images that a table may name. Raises DataError."""
+        if self._shared_index:
+            return self._shared_index()
+        return ImageIndex(self.tree.root, match_layout(self.tree, self.choices.layout))
+
+    def readings(self) -> list[Reading]:
+        """A reading for each table in the tree, or for each set of tables that belong together."""
+        return [self.reading(*family) for family in self.families()]
+
+    def families(self) -> list[Family]:
+        """The tables in the tree that may have labels."""
+        tables, found = self._open_all(), []
+        while tables:
+            found.append(family := self._largest_family(tables))
+            members = {columns.sheet.file for columns, _ in family.members}
+            tables = {path: columns for path, columns in tables.items() if columns.sheet.file not in members}
+        return found
+
+    def open(self, file: Path) -> Columns | None:
+        """The columns of a table; None if none names images. Raises DataError."""
+        if file not in self._opened:
+            sheet = read_sheet(file, self.index, self.choices.encoding, self.choices.columns.get("path"))
+            self._opened[file] = Columns(sheet, self.choices.columns) if sheet else None
+        return self._opened[file]
+
+    def reading(self, file: Path, tables: Sequence[tuple[Columns, Fields]], skipped: Sequence[str] = ()) -> Reading:
+        """The reading of some tables, each with the fields of its path. file: their path or pattern."""
+        tables = sorted(tables, key=lambda table: "labels" not in table[0].roles)  # a short one may show only one each
+        first, fields = tables[0]
+        rows = [row for columns, own in tables for row in rows_of(columns, own, self.index)]
+        known = {"owner" if name == "client" else name for name in first.roles}
+        paths = [row.path for row in rows]
+        levels = levels_of(self.tree.root, paths) if len({path.count("/") for path in paths}) == 1 else []
+        params = {
+            "file": file,
+            **self._where(rows, levels, known),
+            **_common_params([columns for columns, _ in tables]),
+        }
+        params |= {"skip_tables": list(skipped)} if skipped else {}
+        others = [*first.other_labels, *(i for i in first.candidates if not label_rank(first.sheet.header[i]))]
+        return Reading(
+            name="csv",
+            params=params | ({"encoding": self.choices.encoding} if self.choices.encoding else {}),
+            option=(str(file),),
+            images=len(set(paths)) + sum(columns.unlabelled for columns, _ in tables),
+            classes=Counter(row.label for row in rows) if "label" in first.roles or "one_hot" in params else Counter(),
+            tags=sum((columns.tags for columns, _ in tables), Counter[str]()),
+            owners=tuple(sorted(set(first.sheet.values(first.roles["client"])))) if "client" in first.roles else (),
+            score=_score(first, rows, levels, has_fields=bool(fields)),
+            question=next((row.question(file) for row in rows if row.rival), None) or first.question(),
+            label_column=first.sheet.header[first.roles["label"]] if "label" in first.roles else "",
+            other_columns=[first.sheet.header[i] for i in others[:MOST_OPTIONS]],
+        )
+
+    def _open_all(self) -> dict[str, Columns]:
+        found, misses = {}, Counter[str]()
+        for path in tables_among(self.tree):
+            if misses[shape(path)] >= MOST_ALIKE:
+                continue
+            try:
+                columns = self.open(self.tree.root / path)
+            except DataError as e:
+                self.problems += [] if path.lower().endswith(".txt") else [e]
+                continue
+            if columns and (columns.labels or columns.candidates):
+                found[path] = columns
+            misses[shape(path)] += columns is None and path.lower().endswith("xlsx")
+        return found
+
+    def _largest_family(self, tables: Mapping[str, Columns]) -> Family:
+        """The first of these tables, with as many others as one pattern matches."""
+        first = next(iter(tables))
+        families = [Family(self.tree.root / first, [(tables[first], {})])]
+        for text in table_patterns(first, {name for path in self.tree.images for name in path.split("/")[:-1]}):
+            pattern = PathPattern(text)
+            files = {path: fields for path in self.tree.others if (fields := pattern.match(path))}
+            own = {path: columns for path in files if (columns := self._like(tables[first], path, tables))}
+            lost = [path for path in files if path not in own and part_named(files[path].get("split", "")) != "test"]
+            varies = all(len({files[path][name] for path in own}) > 1 for name in pattern.fields)
+            if (
+                varies
+                and first in own
+                and not lost
+                and all(not tables[path].labels for path in tables.keys() & files.keys() - own.keys())
+            ):
+                every = (file.relative_to(self.tree.root).as_posix() for file in matching_files(self.tree.root / text))
+                skipped = [path for path in every if path not in own]
+                families.append(Family(self.tree.root / text, [(own[path], files[path]) for path in own], skipped))
+        return max(families, key=lambda family: len(family.members))
+
+    def _like(self, first: Columns, path: str, tables: Mapping[str, Columns]) -> Columns | None:
+        """The columns of a table, if the parameters of the first can read it. It may be too short to show its roles."""
+        if path in tables and tables[path].is_like(first):
+            return tables[path]
+        other = self._opened.get(self.tree.root / path)
+        if not (other and (other.whole.header, other.whole.path) == (first.whole.header, first.whole.path)):
+            return None
+        names = {role: first.whole.header[place] for role, place in first.roles.items()}
+        if "labels" in other.roles and other.target == first.target:
+            names["labels"] = names.pop("label", names.get("labels", ""))
+        columns = Columns(other.whole, {**dict.fromkeys((*ROLE_NAMES, "group")), **names})
+        is_unlabelled = len(set(columns.labels)) == 1 and "test" in parts_in(path)
+        return None if is_unlabelled else columns
+
+    def _where(self, rows: Sequence[Row], levels: Sequence[Level], known: set[str]) -> dict[str, Any]:
+        """The parameters that find the images, with what folders add to the known roles. None if paths suffice."""
+        if self.choices.layout:
+            return {"root": self.tree.root, "layout": list(self.choices.layout)}
+        free = {i: level for i, level in enumerate(levels) if level.pattern is None}
+        roles = {i: role(level, None) for i, level in free.items() if not _has_classes(level, rows)}
+        layout = layout_of(levels, {i: name for i, name in roles.items() if name not in known})
+        is_exact = all(row.is_exact for row in rows)
+        if PathPattern(layout).fields or (levels and not is_exact and not all(row.is_unique for row in rows)):
+            return {"root": self.tree.root, "layout": [layout]}
+        return {} if is_exact else {"root": self.tree.root}
+
+
+def _common_params(tables: Sequence[Columns]) -> dict[str, Any]:
+    """The parameters that read all these tables. Columns whose names differ are known by their numbers."""
+    own = [columns.params() for columns in tables]
+    params = tables[0].params(by_number=any(other.get("columns") != own[0].get("columns") for other in own))
+    if "label_columns" in params:
+        params["label_columns"] = list(dict.fromkeys(name for columns in tables for name in columns.flags))
+    params |= {key: value for other in own for key, value in other.items() if key == "folder_columns"}
+    if not all("one_hot" in other for other in own):
+        params.pop("one_hot", None)
+    return params
+
+
+def tables_among(tree: FileTree, name: re.Pattern[str] = TABLE_NAME) -> list[str]:
+    """The files that may be tables about the images, the highest first."""
+    paths = [path for path in tree.others if name.fullmatch(path) and not NOT_LABELS.search(basename(path))]
+    return sorted(without_side_files(paths, tree), key=lambda path: path.count("/"))[:MOST_TABLES]
+
+
+def without_side_files(paths: Sequence[str], tree: FileTree) -> list[str]:
+    """The files but those that belong to one image each, as `7.txt` does to `7.jpg`.
+
+    A few namesakes are chance: a plot `labels.jpg` must not hide `labels.csv`.
+    """
+    stems = set(map(_stem, tree.images if paths else ()))
+    namesakes = Counter(splitext(path)[1] for path in paths if _stem(path) in stems)
+    return [path for path in paths if _stem(path) not in stems or namesakes[splitext(path)[1]] <= FEW_NAMESAKES]
+
+
+def _stem(path: str) -> str:
+    return splitext(basename(path))[0]
+
+
+def _has_classes(level: Level, rows: Sequence[Row]) -> bool:
+    """Whether the folders of a level only sort the images by their labels, which the table may correct."""
+    pairs = {(name, row.label) for name, row in zip(level.names, rows, strict=True)}
+    are_labels = len(pairs) == len(level.distinct) or all(
+        (name, name) in pairs and not name.isdecimal() for name in level.distinct
+    )
+    return role(level, None) == "owner" and not level.names_owners and are_labels
+
+
+def _score(columns: Columns, rows: Sequence[Row], levels: Sequence[Level], *, has_fields: bool) -> float:
+    """A table beats class folders if it names its labels as such, and says more than the folders do."""
+    if not has_fields and parts_in(columns.sheet.file.name) == {"test"}:  # it often has no labels
+        return -5.0
+    if not columns.labels:
+        return -2.0
+    if any(divide_alike(level.names, [row.label for row in rows]) for level in levels):
+        return 1.0 if has_fields or columns.roles.keys() & {"group", "split", "client", "domain"} else -1.0
+    is_named = "label" in columns.roles and CLEAR_LABEL.search(columns.sheet.header[columns.roles["label"]])
+    return 1.0 if is_named else -1.0

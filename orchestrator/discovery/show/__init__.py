@@ -1,0 +1,1 @@
+"""Step 3: says what was read, and writes the experiment. Start reading at `new_experiment`."""

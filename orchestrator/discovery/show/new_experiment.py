@@ -1,0 +1,222 @@
+"""Proposes an experiment, or a site's file, for a folder or a table of images: a YAML text with comments."""
+
+import json
+import os
+import re
+import textwrap
+from collections.abc import Mapping
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+from quorate.infra.file_status import is_dir, resolve
+from quorate.orchestrator.discovery.check.data_warnings import share_no_class
+from quorate.orchestrator.discovery.check.icons import (
+    COLOURS,
+    DARK,
+    FLAT,
+    ICON_SIDE,
+    MOSTLY,
+    SAMPLE,
+    THUMBNAIL,
+    has_icons,
+)
+from quorate.orchestrator.discovery.check.image_shapes import choose_fit
+from quorate.orchestrator.discovery.check.trial import SIMULATED_OWNERS
+from quorate.orchestrator.discovery.decision import Decision, DoubtfulReading, decide
+from quorate.orchestrator.discovery.options import Option
+from quorate.orchestrator.discovery.reading import Choices
+from quorate.orchestrator.discovery.show.confirmation import Confirmation
+from quorate.orchestrator.discovery.show.summary import MOST_NAMES, listed
+from quorate.orchestrator.formatting import counted
+from quorate.schemas.base import Choice
+from quorate.schemas.experiment import Data, Model
+from quorate.schemas.rounds import counts_for
+from quorate.workers.class_names import PUBLISHED
+from quorate.workers.data._opened_once import remembering_files
+from quorate.workers.data.images import Images, without_garbage_collection
+from quorate.workers.data.owners import Owners
+from quorate.workers.data.reading.table_columns import COLUMNS
+from quorate.workers.models._recommended import pinned
+
+__all__ = ["SIMULATED_OWNERS", "Proposal", "propose", "propose_site", "run_name"]
+__all__ += ["COLOURS", "DARK", "FLAT", "ICON_SIDE", "MOSTLY", "MOST_NAMES", "SAMPLE", "THUMBNAIL"]  # offered by 0.4
+
+PHOTOS = PUBLISHED
+PARAMS = "{precision: int8, reduced_decoding: true}"
+"""Those of SigLIP, in new experiments and for `review`."""
+AUTO_PRECISION = f"{{name: {PHOTOS}, params: {PARAMS}}}"
+DOWNLOAD = "the first run downloads it (816 MB)"
+TEXT = """\
+# Paths are relative to this file. `quorate check --verbose` shows all other settings with their defaults.
+name: {name}
+{data}
+  # {classes}
+  partition: {partition}
+  # {owners}
+  {hold_out}
+model:
+  backbone: {backbone}
+  # {reason}{fit}{inner_blocks}
+{method}
+rounds:
+{ending}
+  in_flight: {in_flight}  # how many owners are asked at the same time
+  quorum: {quorum}  # how many updates make a new version
+  floor: {floor}  # with how many a round may close at its deadline
+{evaluate}"""
+TOLERANCE, MIN_UPDATES = 0.05, 3
+"""docs/measured-rounds.md shows what they cost in accuracy."""
+UNTIL_SETTLED = f"""\
+  versions: 20  # at most
+  tolerance: {TOLERANCE}  # end when a version changes the model by less than this; 0 makes all versions
+  min_updates: {MIN_UPDATES}  # the others go on while an owner is slow, but it must count this often"""
+_INNER_BLOCKS = "\n  inner_blocks: true  # also use texture from inside the image tower"
+MOST_CROSS_VALIDATED, MOST_CLASSES_IN_FOLDS = 5000, 20
+"""More images gain little from cross-validation, and with more classes its updates are large."""
+PERSONAL = """\
+evaluate:
+  personal: true  # each owner adapts the joint model to its own images
+  # score: balanced_accuracy  # if rare classes matter as much as common ones
+"""
+SITE_TEXT = """\
+# The data of one site. Paths are relative to this file. `quorate check` shows what leaves the site in a run.
+{data}
+  # {classes}
+"""
+
+
+@dataclass(frozen=True)
+class Proposal:
+    """A file for some images. text: the YAML. owners: who has which images by it.
+
+    backbone: a sentence on which one it names, and why. found: lines on what was found and what was left out.
+    confirmation: what its page shows.
+    """
+
+    text: str
+    owners: Owners
+    backbone: str = ""
+    found: tuple[str, ...] = ()
+    confirmation: Confirmation | None = None
+
+
+@remembering_files()
+@without_garbage_collection()
+def propose(images: Path, root: str, name: str, cache: Path, choices: Choices | None = None) -> Proposal:
+    """An experiment for a folder or a table. root: that path as the file names it. Raises DataError, ConfigError."""
+    decision = decide(source := Path(os.path.abspath(images)), choices or Choices(), cache)
+    data, found, owners, note = decision.trial.data, decision.trial.images, decision.trial.owners, decision.trial.note
+    backbone, reason = _backbone(owners)
+    fit, why = choose_fit(found.paths, Model.model_validate(backbone).backbone)
+    in_flight = len(owners.clients)
+    text = TEXT.format(
+        name=json.dumps(name),
+        data=_data_text(data, source, root),
+        classes=_classes_text(found),
+        partition=_partition_text(data.partition),
+        owners=f"{counted(in_flight, 'owner')}: {listed(list(owners.clients))} ({note})",
+        hold_out=f"{_hold_out_text(data)}  # only tests on a domain, and never trains on it",
+        backbone=AUTO_PRECISION.replace(PHOTOS, pinned()) if backbone == PHOTOS else backbone,
+        reason=reason,
+        fit=f"\n  fit: {fit}  # {why}" if fit else "",
+        inner_blocks=_INNER_BLOCKS if backbone == PHOTOS and found.objective == "single_label" else "",
+        method=_method_text(found),
+        ending=UNTIL_SETTLED if found.objective == "single_label" else "  versions: 20",
+        **counts_for(in_flight, spares_one=found.objective == "single_label"),
+        evaluate=PERSONAL if found.objective == "single_label" else "",
+    )
+    chosen = f"backbone {backbone}: {reason}" + (f"\nfit {fit}: {why}" if fit else "")
+    confirmation = Confirmation(decision)
+    return Proposal(text, owners, chosen, confirmation.found, confirmation)
+
+
+@remembering_files()
+@without_garbage_collection()
+def propose_site(images: Path, root: str, cache: Path, choices: Choices | None = None) -> Proposal:
+    """The same for the file of a site, which is one client. Raises DataError, ConfigError."""
+    choices = choices or Choices()
+    decision = decide(source := Path(os.path.abspath(images)), choices, cache, is_site=True)
+    data, found = decision.trial.data, decision.trial.images
+    if data.name == "folder" and not choices.names_classes and share_no_class(found):
+        raise _classes_or_patients(decision)
+    text = SITE_TEXT.format(data=_data_text(data, source, root), classes=_classes_text(found))
+    if data.hold_out:
+        text += f"  {_hold_out_text(data)}\n"
+    confirmation = Confirmation(decision)
+    return Proposal(text, decision.trial.owners, found=confirmation.found, confirmation=confirmation)
+
+
+def _classes_or_patients(decision: Decision) -> DoubtfulReading:
+    """The question about folders such as `cat/smith` and `dog/jones`, whose lower level was taken for the classes."""
+    layout = tuple(text.replace("{owner}", "{domain}") for text in decision.trial.reading.option[1::2])
+    above = tuple(text.replace("{class}", "{group}").replace("{domain}", "{class}") for text in layout)
+    names = listed(decision.trial.images.classes, 2)
+    doubt = f"are {names} classes or patients? The names of classes leave the site"
+    return DoubtfulReading(decision, [doubt], [(Option(layout=above), "patients"), (Option(layout=layout), "classes")])
+
+
+def run_name(folder: Path) -> str:
+    """The name of a folder, or of a table without its extension, as the name of an experiment."""
+    name = resolve(folder).name if is_dir(folder) else resolve(folder).stem
+    return re.sub(r"[^a-zA-Z0-9_.-]+", "-", name).strip("-_.")[:40] or "mine"
+
+
+def _backbone(owners: Owners) -> tuple[str, str]:
+    """The backbone that fits the images, and why."""
+    if not owners.classes or not all(has_icons(owner.images.paths) for owner in owners.clients.values()):
+        return PHOTOS, DOWNLOAD
+    from quorate.workers.models.small import Small  # noqa: PLC0415  it loads torch
+
+    if unknown := Small(Small.Params()).unknown(owners.classes):
+        return PHOTOS, f"{DOWNLOAD}; the bundled CLIP `small` does not know {listed(unknown)}"
+    return "small", f"bundled, and only for icons; for other images write {PHOTOS}"
+
+
+def _data_text(data: Data, source: Path, root: str) -> str:
+    """The beginning of the section `data`. source, root: a path, and how the file names it."""
+    lines = [f"    {key}: {_value_text(value, source, root)}" for key, value in data.params.items()]
+    params = f" {{{lines[0].strip()}}}" if len(lines) == 1 else "\n".join(["", *lines])
+    return f"data:\n  name: {data.name}\n  params:{params}"
+
+
+def _value_text(value: Any, source: Path, root: str) -> str:
+    if isinstance(value, Path):
+        value = root if value == source else os.path.normpath(os.path.join(root, os.path.relpath(value, source)))
+    if isinstance(value, Mapping):
+        pairs = (f"{_key_text(key)}: {json.dumps(inner, ensure_ascii=False)}" for key, inner in value.items())
+        return f"{{{', '.join(pairs)}}}"
+    return json.dumps(value, ensure_ascii=False)
+
+
+def _key_text(key: str) -> str:
+    return key if key in COLUMNS else json.dumps(key, ensure_ascii=False)
+
+
+def _classes_text(images: Images) -> str:
+    text = f"{counted(len(images.classes), 'class')}: {listed(images.classes, len(images.classes))}"
+    return "\n  #   ".join(textwrap.wrap(text, 114, break_long_words=False)) if images.classes else "captions"
+
+
+def _partition_text(partition: Choice | None) -> str:
+    if partition is None:
+        return "null"
+    params = ", ".join(f"{key}: {value}" for key, value in partition.params.items())
+    return f"{{name: {partition.name}, params: {{{params}}}}}" if params else f"{{name: {partition.name}}}"
+
+
+def _hold_out_text(data: Data) -> str:
+    return f"hold_out: {json.dumps(data.hold_out, ensure_ascii=False)}" if data.hold_out else "# hold_out: [DOMAIN]"
+
+
+def labels_text(classes: int, images: int = 0) -> str:
+    """The line with `use_all_labels` for so many classes and images, as far as they are known."""
+    if images <= MOST_CROSS_VALIDATED and classes <= MOST_CLASSES_IN_FOLDS:
+        return "use_all_labels: true  # learn from all images, and test by cross-validation"
+    return "use_all_labels: false  # true learns from all images, but sends six times as much"
+
+
+def _method_text(images: Images) -> str:
+    if images.objective == "single_label":
+        return f"method: logistic  # others: quorate list method\n{labels_text(len(images.classes), len(images))}"
+    return f"objective: {images.objective}\nmethod: fedavg  # others: quorate list method"
