@@ -9,7 +9,7 @@ import importlib.util
 import os
 import sys
 import warnings
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from importlib.abc import Loader, MetaPathFinder
 from importlib.machinery import ModuleSpec, PathFinder
 from types import CodeType, ModuleType
@@ -279,6 +279,17 @@ class OldModule(ModuleType):
         names = {name for path in new_paths(self.__name__) for name in dir(importlib.import_module(path))}
         names.update(RENAMED.get(self.__name__, ()))
         return sorted(name for name in names if not name.startswith("_") and hasattr(self, name))
+
+
+def released_names(module: str) -> Callable[[str], Any]:
+    """The `__getattr__` of a module that has lost released names. RENAMED says where they are now."""
+
+    def find(name: str) -> Any:
+        if name not in RENAMED[module]:
+            raise AttributeError(f"module {module!r} has no attribute {name!r}")
+        return getattr(OldModule(module), name)
+
+    return find
 
 
 def renamed(name: str) -> str:

@@ -7,7 +7,8 @@ Data sets and partitions need no base class. Importing this module loads torch.
 
 from quorate.schemas.base import Choice, Frozen, Plugin
 from quorate.workers.adapters._base import Adapter
-from quorate.workers.data.images import Images, Indices, ListedImage, build_images, read_folder
+from quorate.workers.data.images import Images, Indices, ListedImage, build_images
+from quorate.workers.data.reading.loader import read_folder
 from quorate.workers.local import Fit, LocalMethod
 from quorate.workers.method import Client, Examples, Merged, Method, State, Traits, Update
 from quorate.workers.models._base import Backbone

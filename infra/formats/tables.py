@@ -40,6 +40,10 @@ Fit = Callable[[Sequence[str]], int]
 """A function that scores how well the cells of a row match the wanted columns. 0: not at all."""
 
 
+class WrongEncoding(DataError):
+    """A table has bytes that its encoding does not allow."""
+
+
 @dataclass(frozen=True)
 class Table:
     """The text of a table, parsed each time when its rows are read.
@@ -148,7 +152,7 @@ def _not_text(table: Table) -> DataError:
     before = re.split(rb'[,;\t\r\n"]', table.data[max(0, start - 40) : start])[-1]
     after = re.split(rb'[,;\t\r\n"]', table.data[start : start + 40])[0]
     name = table.encoding.upper().removesuffix("-SIG")
-    return DataError(
+    return WrongEncoding(
         f"{table.file}: row {_row_at(table, start)}: not {name} text: {before + after!r}",
         hint="save it as UTF-8, or set its encoding, e.g. `encoding: cp1252` for a file from Windows in Western Europe",
     )

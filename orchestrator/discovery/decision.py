@@ -8,6 +8,7 @@ from dataclasses import dataclass, replace
 from itertools import chain
 from pathlib import Path
 
+from quorate.infra.formats.tables import WrongEncoding
 from quorate.orchestrator.discovery.check.doubts import STRAY, Doubt
 from quorate.orchestrator.discovery.check.trial import Trial, try_reading
 from quorate.orchestrator.discovery.option_hints import with_options
@@ -18,13 +19,16 @@ from quorate.orchestrator.discovery.propose.files import Files
 from quorate.orchestrator.discovery.propose.other_files import with_caveats
 from quorate.orchestrator.discovery.propose.search import readings_of
 from quorate.orchestrator.discovery.propose.tables import tables_among
-from quorate.orchestrator.discovery.reading import Choices, Reading
+from quorate.orchestrator.discovery.reading import COLUMN_OF, Choices, Reading
 from quorate.orchestrator.discovery.show.field_list import class_answers, values_of
 from quorate.orchestrator.discovery.twins import signature
 from quorate.orchestrator.formatting import counted, listed
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.workers.data._opened_once import remembering_files
+from quorate.workers.data.findings import Finding, note
 from quorate.workers.data.images import Images
+from quorate.workers.data.reading.fields import MAIN
+from quorate.workers.data.reading.old_keys import TARGETS
 from quorate.workers.data.reading.path_patterns import literal
 
 WINDOWS = "cp1252"
@@ -56,7 +60,7 @@ def decide(source: Path, choices: Choices, cache: Path, *, is_site: bool = False
         try:
             return _decided(Files(source, choices), cache, is_site=is_site)
         except DataError as e:
-            if "`encoding: cp1252`" in e.hint and not choices.encoding:
+            if isinstance(e, WrongEncoding) and not choices.encoding:
                 return _in_old_encoding(e, source, choices, cache, is_site=is_site)
             for error in (e, *e.others):
                 error.hint = with_options(error.hint)
@@ -66,15 +70,18 @@ def decide(source: Path, choices: Choices, cache: Path, *, is_site: bool = False
             raise
 
 
-def insisting(reading: Reading) -> Option:
+def confirming_option(reading: Reading) -> Option:
     """The option with which the user chooses a reading in spite of doubts."""
-    if reading.name == "folder":
-        return Option.of(reading.option)
-    if flags := reading.params.get("label_columns"):
-        return Option(roles={"class": ("+".join(flags),)})
-    columns = reading.params.get("columns", reading.params)
-    role = next((role for role in ("labels", "caption") if columns.get(role)), "label")
-    return Option(columns={role: reading.label_column or columns.get(role, role)})
+    recipe = reading.recipe
+    if reading.huggingface:
+        return Option(columns={key: str(name) for key, name in reading.huggingface.params.items() if key in TARGETS})
+    if reading.is_folder:
+        return Option.of(reading)
+    if recipe.flags:
+        return Option(roles={"class": ("+".join(recipe.flags),)})
+    title = recipe.main_column(recipe.target)
+    name = title if recipe.tables[MAIN].header else title.removeprefix("column")
+    return Option(columns={COLUMN_OF.get(recipe.target, recipe.target): name})
 
 
 def _decided(files: Files, cache: Path, *, is_site: bool, may_exclude: bool = True) -> Decision:
@@ -94,7 +101,7 @@ def _decided(files: Files, cache: Path, *, is_site: bool, may_exclude: bool = Tr
         decision = _decided(fewer, cache, is_site=is_site, may_exclude=False)
         return _with_note(decision, f"{answers[0][1]} is read, because {curable[0].text}; {counts}")
     if doubts:
-        answers += [(insisting(decision.trial.reading), "the same reading, in spite of this")]
+        answers += [(confirming_option(decision.trial.reading), "the same reading, in spite of this")]
         distinct = {str(option): (option, gives) for option, gives in answers}
         raise DoubtfulReading(decision, [_without_advice(doubt.text) for doubt in doubts], list(distinct.values()))
     return decision
@@ -133,12 +140,12 @@ def _largest_has_all(decision: Decision) -> bool:
 def _tried(best: Reading, others: Sequence[Reading], files: Files, cache: Path, *, is_site: bool) -> Trial:
     """The trial of the best reading. If that is a broken table, folders with the same classes take its place."""
     try:
-        return try_reading(best, files.choices, cache, is_site=is_site)
+        return try_reading(best, files, cache, is_site=is_site)
     except DataError as e:
-        folders = next((r for r in others[:1] if r.name == "folder" and r.classes.keys() == best.classes.keys()), None)
-        if folders and best.name == "csv":
-            folders = folders.changed({}, f"warning: a table is not used: {e}")
-            return try_reading(folders, files.choices, cache, is_site=is_site)
+        folders = next((r for r in others[:1] if r.is_folder and r.classes.keys() == best.classes.keys()), None)
+        if folders and best.recipe.file:
+            folders = folders.with_findings(Finding("broken table", f"a table is not used: {e}"))
+            return try_reading(folders, files, cache, is_site=is_site)
         if not (e.hint or files.choices.names_classes):
             e.hint = either(with_caveats(class_answers(class_candidates(files.fields)), files))
         raise
@@ -158,7 +165,7 @@ def _cures(doubt: Doubt, decision: Decision) -> Iterator[Answer]:
     trial = decision.trial
     if doubt.renames:
         yield Option(classes=doubt.renames), "one class"
-    elif doubt.role == "owners" and doubt.kind in ("copies", "stray") and trial.reading.name == "folder":
+    elif doubt.role == "owners" and doubt.kind in ("copies", "stray") and trial.reading.is_folder:
         largest, *others = _owners_by_size(trial.images)
         yield (
             Option(exclude=tuple(_highest_folder(name, decision.files.tree.images) for name in others)),
@@ -211,8 +218,9 @@ def _in_old_encoding(error: DataError, source: Path, choices: Choices, cache: Pa
     return _with_note(decision, f"the table is not UTF-8; no name depends on that, so it is read as {WINDOWS}")
 
 
-def _with_note(decision: Decision, note: str) -> Decision:
-    return replace(decision, trial=replace(decision.trial, reading=decision.trial.reading.changed({}, note)))
+def _with_note(decision: Decision, text: str) -> Decision:
+    reading = decision.trial.reading.with_findings(note("decided", text))
+    return replace(decision, trial=replace(decision.trial, reading=reading))
 
 
 def _without_advice(text: str) -> str:

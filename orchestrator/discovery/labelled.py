@@ -32,15 +32,15 @@ from quorate.schemas.experiment import Data, Experiment, SiteData
 from quorate.schemas.names import matching_name, separator_variants
 from quorate.schemas.objective import Objective
 from quorate.workers.data._opened_once import remembering_files
+from quorate.workers.data.findings import left_out
 from quorate.workers.data.group_split import units_of
 from quorate.workers.data.image_copies import with_copies
 from quorate.workers.data.images import NO_DOMAIN, Images, Indices, ListedImage, build_images, why_unreadable
 from quorate.workers.data.owners import Owner, Owners, read_images
-from quorate.workers.data.reading.file_tree import left_out
-from quorate.workers.data.reading.group_rules import parse_rule, with_groups
-from quorate.workers.data.reading.image_tables import MAYBE_MISSING
+from quorate.workers.data.reading.cells import MAYBE_MISSING, whole_numbers
+from quorate.workers.data.reading.group_rules import with_groups
+from quorate.workers.data.reading.old_keys import parse_rule
 from quorate.workers.data.reading.patients import with_patients
-from quorate.workers.data.reading.table_columns import whole_numbers
 from quorate.workers.data.train_test_split import all_for_testing
 
 MISREADINGS = ("drops", "copies", "storage", "stray", "measurements", "spelling")

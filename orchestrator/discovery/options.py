@@ -6,7 +6,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Self
 
-from quorate.orchestrator.discovery.reading import Choices
+from quorate.orchestrator.discovery.reading import Choices, Reading
 from quorate.schemas.errors import DataError
 
 
@@ -23,9 +23,9 @@ class Option:
     roles: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
 
     @classmethod
-    def of(cls, words: Sequence[str]) -> Self:
-        """The `option` of a Reading, which is a table or a layout."""
-        return cls(Path(words[0])) if len(words) == 1 else cls(layout=tuple(words[1::2]))
+    def of(cls, reading: Reading) -> Self:
+        """The table or the layout of a reading."""
+        return cls(reading.recipe.file) if reading.recipe.file else cls(layout=reading.layout)
 
     def then(self, other: "Option") -> "Option":
         """Both options. The other one wins."""

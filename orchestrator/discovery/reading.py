@@ -1,4 +1,4 @@
-"""One way to read a user's files."""
+"""What the user has chosen, and a proposed way to read the files."""
 
 import os
 from collections import Counter
@@ -9,11 +9,13 @@ from typing import Any, Self
 
 from quorate.infra.formats.text_encoding import text_encoding
 from quorate.schemas.errors import ConfigError, DataError
+from quorate.schemas.experiment import Data
 from quorate.schemas.validation_errors import suggestion
-from quorate.workers.data.reading.field_roles import SELECTIONS
+from quorate.workers.data.findings import Finding
 from quorate.workers.data.reading.layouts import check_layout
-from quorate.workers.data.reading.path_patterns import Exclusions
-from quorate.workers.data.reading.table_columns import COLUMNS, TARGETS
+from quorate.workers.data.reading.old_keys import COLUMNS, TARGETS
+from quorate.workers.data.reading.path_patterns import Exclusions, placeholders_in
+from quorate.workers.data.reading.recipe import SELECTIONS, Recipe
 from quorate.workers.data.train_test_split import PARTS
 
 COLUMN_OF = {"class": "label", "owner": "client", "group": "group", "split": "split", "domain": "domain"}
@@ -28,37 +30,45 @@ RoleNames = Mapping[str, str | Sequence[str] | None]
 
 @dataclass(frozen=True)
 class Reading:
-    """A data set with its parameters, and roughly what it would find.
+    """A proposed recipe, and roughly what it would find.
 
-    option: the words after `quorate init` that choose it. images: how many it reads. classes: images by class.
-    score: how likely it is meant, among readings of the same images; 0 is plausible. notes: sentences for the user.
-    question: what the user must decide before it can be used. dropped: the images that it leaves out, although
-    they may have a class. tables: those beside the images. label_column: the column with the classes, if there is
-    one. other_columns: those that could take its place. tags: the labels, if an image may have several.
-    are_domains_owners: without clients, each domain is an owner. rename_patterns: those of `--rename` that `params`
-    does not have yet.
+    images: how many it reads. classes: images by label. dropped: those that it leaves out but that may have a class.
+    score: how likely it is meant, among readings of the same images; 0 is plausible.
+    question: what the user must decide before it can be used.
+    usual_layout: that of the usual folders, which the recipe does not need to name.
+    are_domains_owners: without clients, each domain is an owner.
+    huggingface: such a data set. Its own library reads it, so the recipe only has its folder.
     """
 
-    name: str
-    params: Mapping[str, Any]
-    option: tuple[str, ...]
+    recipe: Recipe
     images: int
     classes: Counter[str] = field(default_factory=Counter)
     owners: tuple[str, ...] = ()
     score: float = 0.0
-    notes: tuple[str, ...] = ()
+    findings: tuple[Finding, ...] = ()
     question: DataError | None = None
     dropped: Sequence[str] = ()
-    tables: Sequence[Path] = ()
-    label_column: str = ""
-    other_columns: Sequence[str] = ()
-    tags: Counter[str] = field(default_factory=Counter)
+    usual_layout: tuple[str, ...] = ()
     are_domains_owners: bool = True
-    rename_patterns: Mapping[str, str] = field(default_factory=dict)
+    huggingface: Data | None = None
 
-    def changed(self, params: Mapping[str, Any], *notes: str) -> Self:
-        """The reading with more parameters and notes."""
-        return replace(self, params={**self.params, **params}, notes=(*self.notes, *notes))
+    @property
+    def is_folder(self) -> bool:
+        """Whether it reads the images in a folder, and not those that a table lists."""
+        return not (self.recipe.file or self.huggingface)
+
+    @property
+    def layout(self) -> tuple[str, ...]:
+        """The patterns that its paths follow."""
+        return self.recipe.layout or self.usual_layout
+
+    def with_recipe(self, **changes: Any) -> Self:
+        """The reading with other attributes of its recipe."""
+        return replace(self, recipe=replace(self.recipe, **changes))
+
+    def with_findings(self, *findings: Finding) -> Self:
+        """The reading with further findings."""
+        return replace(self, findings=(*self.findings, *findings))
 
 
 @dataclass(frozen=True)
@@ -79,7 +89,7 @@ class Choices:
     @property
     def names_classes(self) -> bool:
         """Whether the user has said where the classes are."""
-        in_layout = any("{class" in text for text in self.layout)
+        in_layout = "class" in placeholders_in(*self.layout)
         return in_layout or "class" in self.roles or bool(self.columns.keys() & TARGETS)
 
     @property

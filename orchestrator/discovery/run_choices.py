@@ -8,7 +8,6 @@ from typing import Any, Self
 from quorate.orchestrator.discovery.options import Option
 from quorate.orchestrator.discovery.propose.layout_roles import field_in
 from quorate.orchestrator.discovery.reading import COLUMN_OF
-from quorate.workers.data.reading.field_values import table_of
 from quorate.workers.data.reading.group_rules import as_tuple
 from quorate.workers.data.reading.path_fields import PATH_FIELD
 

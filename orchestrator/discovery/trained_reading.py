@@ -19,7 +19,7 @@ from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.objective import Objective
 from quorate.workers.data._opened_once import remembering_files
 from quorate.workers.data.reading.path_fields import PATH_FIELD
-from quorate.workers.data.reading.table_columns import plain
+from quorate.workers.data.reading.tables import plain
 
 CODE = re.compile(r"-?\d+(\.0)?")
 """A number for a class. pandas writes `1.0` if a column has empty cells."""

@@ -19,9 +19,9 @@ from quorate.schemas.errors import DataError
 from quorate.schemas.experiment import Data
 from quorate.schemas.names import reading as plain_name
 from quorate.workers.data.images import Images
-from quorate.workers.data.reading.image_tables import table_files
-from quorate.workers.data.reading.image_texts import FLAGS
-from quorate.workers.data.reading.table_columns import TARGETS, ImageTable, plain
+from quorate.workers.data.reading.cells import FLAGS
+from quorate.workers.data.reading.old_keys import TARGETS
+from quorate.workers.data.reading.tables import plain, table_files
 from quorate.workers.datasets.csv import Csv
 
 ANSWERS = re.compile(r"predict|suggest|(?<![a-z])preds?(?![a-z])")

@@ -16,7 +16,7 @@ import pytest
 from safetensors.torch import load_file, save_file
 
 from quorate.schemas.report import Report
-from quorate.workers.data.reading import image_folders
+from quorate.workers.data.reading import class_folders as image_folders
 from tests.support import embedded
 from tests.support.command_line import Quorate, quorate
 from tests.support.isolation import share_drawings

@@ -19,7 +19,7 @@ from quorate.orchestrator.reports.run_catalog import RunCatalog
 from quorate.orchestrator.storage._deletion import has_result, result_folders, stored_keys, unfinished_runs
 from quorate.schemas.errors import BlobError, DataError
 from quorate.workers.data.reading.file_tree import is_folder
-from quorate.workers.data.reading.image_folders import read_folders
+from quorate.workers.data.reading.class_folders import read_folders
 from quorate.workers.governance._run_files import private_state
 from quorate.workers.governance.approvals import Approvals
 from quorate.workers.governance.kept_results import KeptResults

@@ -11,7 +11,7 @@ from quorate.schemas.errors import DataError
 from quorate.schemas.experiment import Data
 from quorate.workers.data.images import read_folder
 from quorate.workers.data.owners import Owners, read_owners
-from quorate.workers.data.reading.image_folders import part_named
+from quorate.workers.data.reading.class_folders import part_named
 
 
 def _draw(root: Path, folders: Iterable[str], each: int = 5) -> Path:

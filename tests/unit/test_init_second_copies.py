@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from quorate.schemas.errors import DataError
-from quorate.workers.data.reading.joined_tables import Join
+from quorate.workers.data.reading.join import Join
 from tests.support.layouts import found, photos, table
 
 

@@ -1,6 +1,6 @@
 """The images of a data set: their files, classes and domains, and clients and a split if the data set has them.
 
-`image_folders` and `image_tables` build them.
+The package `reading` builds them.
 """
 
 import gc
@@ -15,6 +15,7 @@ from typing import Any, Literal, NamedTuple
 import numpy as np
 import numpy.typing as npt
 
+from quorate.old_paths import released_names
 from quorate.schemas.collected_errors import ErrorCollector
 from quorate.schemas.errors import DataError
 from quorate.schemas.names import alike, difference, normalise_name, reading
@@ -181,13 +182,6 @@ def spellings(kind: str, names: Iterable[str]) -> dict[str, str]:
     return spelled
 
 
-def read_folder(root: Path, on_unreadable: OnUnreadable = "fail") -> Images:
-    """The images of `<root>/<domain>/<class>/<file>`. `image_folders.read_folders` can do more."""
-    from quorate.workers.data.reading.image_folders import read_folders  # noqa: PLC0415  it builds on this module
-
-    return read_folders(root, None, {}, None, on_unreadable)
-
-
 def check_files(
     listed: Sequence[ListedImage], source: Path, on_unreadable: OnUnreadable
 ) -> tuple[list[ListedImage], list[Path]]:
@@ -231,3 +225,6 @@ def why_unreadable(path: Path) -> str:
     except DataError as e:
         return str(e)
     return f"cannot read {path}"
+
+
+__getattr__ = released_names(__name__)

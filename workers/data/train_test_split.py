@@ -9,6 +9,7 @@ from typing import get_args
 import numpy as np
 
 from quorate.schemas.base import derive
+from quorate.workers.data.findings import note
 from quorate.workers.data.images import Images, Indices, Part
 
 PARTS: tuple[Part, ...] = get_args(Part)
@@ -136,7 +137,7 @@ def complete_split(images: Images, names: Mapping[str, Part]) -> Images:
         added += f"; {which} of each class is for validation"
     *others, last = sorted(names, key=lambda name: (PARTS.index(names[name]), name))
     kept = f"{', '.join(others)} and {last} are" if others else f"{last} is"
-    return replace(images, parts=parts, notes=(*images.notes, f"{kept} kept as the split{added}"))
+    return replace(images, parts=parts).with_findings(note("given split", f"{kept} kept as the split{added}"))
 
 
 def _with_val(images: Images, parts: Sequence[Part]) -> tuple[Part, ...]:

@@ -3,24 +3,26 @@
 from pathlib import Path
 from typing import Annotated, Self
 
-from pydantic import AfterValidator, Field, model_validator
+from pydantic import AfterValidator, BeforeValidator, Field, model_validator
 
 from quorate.infra.formats.text_encoding import text_encoding
 from quorate.schemas.base import Frozen, Label, Plugin
 from quorate.workers.data.images import Images, OnUnreadable
-from quorate.workers.data.reading.field_roles import FieldRoles, RoleFields
-from quorate.workers.data.reading.group_rules import Rules
-from quorate.workers.data.reading.image_tables import (
+from quorate.workers.data.reading.fields import MAIN, Flags
+from quorate.workers.data.reading.group_rules import as_tuple
+from quorate.workers.data.reading.layouts import check_layout
+from quorate.workers.data.reading.loader import load_images
+from quorate.workers.data.reading.old_keys import (
     TARGETS,
-    Column,
-    ImageTable,
-    index_images,
-    open_image_table,
-    read_table,
+    ColumnKey,
+    Rules,
+    find_titles,
+    with_columns,
+    with_named_columns,
 )
-from quorate.workers.data.reading.joined_tables import Join
-from quorate.workers.data.reading.layouts import check_layout, with_split
-from quorate.workers.data.reading.path_patterns import PathPattern, Pattern
+from quorate.workers.data.reading.path_patterns import Pattern, placeholders_in
+from quorate.workers.data.reading.recipe import OBJECTIVES, Recipe, RoleTexts, parse_roles
+from quorate.workers.data.reading.tables import Join
 
 
 class Csv(Plugin):
@@ -35,16 +37,19 @@ class Csv(Plugin):
 
         root: a folder in which images are found by id or name; null: paths start at the table's folder.
         layout: patterns for the images under `root`, with what the table lacks: `"{owner}/{group}/*"`. It may have
-        `{class}` if `columns` has `label: null`.
+        `{class}` if `key` is given, or if `columns` has `label: null`.
         exclude: patterns of files and folders under `root` to leave out. on_unreadable: as in `folder`.
-        columns: the table's names or numbers for columns, e.g. `{path: 1, label: class, group: patient_id}`; null: it
-        has no such column. header: whether a row names the columns; without one, spaces may separate them.
+        columns: the older form of `key` and `roles`, e.g. `{path: 1, label: class, group: patient_id}`; null: there
+        is no such column. header: whether a row names the columns; without one, spaces may separate them.
         classes: names for labels, e.g. `{"0": cat, "1": dog}`. encoding: of a text without a byte-order mark, e.g.
         cp1252; null is UTF-8. separator: between the labels in a cell of `labels`; null is a vertical bar, a semicolon,
         a comma or a line break. label_columns: columns with 0 or 1 for one class each, in the place of `labels`.
         one_hot: each image has exactly one of these classes. complete_split: add the parts that the column `split`
         lacks, as for folders. groups: as in `folder`; without `root`, the paths of its tables start at the
-        folder of `file`. roles: as in `folder`; it needs `root`. tables: as in `folder`.
+        folder of `file`. tables: as in `folder`.
+        key: the column that names the image, after those that name its folders, if any. With it, only the columns
+        that you name are read. roles: as in `folder`, e.g. `{class: diagnosis, group: patient_id}`; other fields than
+        this table's columns need `root`. any_extension: `7.dcm` also names `7.png`, unless another row does.
         skip_tables: tables that `file` matches but that are not read, such as a `test.csv` without labels.
         folder_columns: columns that name a folder above the image, if names repeat under `root`.
         """
@@ -54,7 +59,7 @@ class Csv(Plugin):
         layout: tuple[Pattern, ...] = ()
         exclude: tuple[Pattern, ...] = ()
         on_unreadable: OnUnreadable = "fail"
-        columns: dict[Column, str | None] = {}
+        columns: dict[ColumnKey, str | None] = {}
         header: bool = True
         classes: dict[Label, Label] = {}
         encoding: Annotated[str, AfterValidator(text_encoding)] | None = None
@@ -63,24 +68,28 @@ class Csv(Plugin):
         one_hot: bool = False
         complete_split: bool = False
         groups: Rules = Field(default=(), exclude_if=lambda rules: not rules)
-        roles: RoleFields = Field(default={}, exclude_if=lambda roles: not roles)
+        roles: RoleTexts = Field(default={}, exclude_if=lambda roles: not roles)
         tables: dict[str, Join] = Field(default={}, exclude_if=lambda tables: not tables)
         skip_tables: tuple[str, ...] = Field(default=(), exclude_if=lambda names: not names)
         folder_columns: tuple[str, ...] = Field(default=(), exclude_if=lambda names: not names)
+        key: Annotated[tuple[str, ...], BeforeValidator(as_tuple)] = Field(default=(), exclude_if=lambda key: not key)
+        any_extension: bool = Field(default=False, exclude_if=lambda is_set: not is_set)
 
-        @property
-        def has_classes_in_paths(self) -> bool:
-            """Whether the layout or `roles` gives the classes, and the table only the other roles."""
-            return "class" in self.roles or any(
-                {"class", "subclass"} & set(PathPattern(text).fields) for text in self.layout
-            )
-
-        def open(self, file: Path) -> ImageTable:
-            """One of the tables, with its columns found. Raises DataError."""
-            options = {"header": self.header, "has_labels": not self.has_classes_in_paths}
-            options["may_lack_flags"] = file != self.file
-            table = open_image_table(file, self.columns, self.encoding, self.label_columns, **options)
-            return table.with_folders(self.folder_columns)
+        def recipe(self, *, opens_tables: bool = True) -> Recipe:
+            """How these parameters read the images. Raises ValueError, and DataError if it opens the tables."""
+            *folders, name = self.key or ("path" if self.header else "1",)
+            key = (*(self.folder_columns or folders), self.columns.get("path") or name)
+            options = self.model_dump(include={"header", "encoding", "skip_tables", "any_extension"})
+            tables = {**self.tables, MAIN: Join(key=key, **options)}
+            same = ("file", "root", "layout", "exclude", "groups", "classes", "separator", "on_unreadable")
+            values = {name: getattr(self, name) for name in same}
+            recipe = Recipe(roles=parse_roles(self.roles, tables), tables=tables, **values)
+            if self.label_columns:
+                recipe = recipe.with_role("class" if self.one_hot else "labels", Flags(self.label_columns))
+            if self.key:
+                return with_named_columns(recipe, self.columns)
+            titles = find_titles(recipe, self.file, self.columns) if opens_tables else self.columns
+            return with_columns(recipe, titles, complete_split=self.complete_split)
 
         @model_validator(mode="after")
         def _one_target(self) -> Self:
@@ -91,39 +100,26 @@ class Csv(Plugin):
             return self
 
         @model_validator(mode="after")
-        def _check_patterns(self) -> Self:
+        def _check_fields(self) -> Self:
+            recipe = self.recipe(opens_tables=False)
             if (self.layout or self.exclude) and self.root is None:
                 raise ValueError("layout and exclude need `root`, the folder with the images")
-            if (self.roles or self.folder_columns) and self.root is None:
-                raise ValueError("roles and folder_columns need `root`, the folder with the images")
-            has_labels = self.columns.get("label", "label") or any(map(self.columns.get, TARGETS)) or self.label_columns
-            if self.has_classes_in_paths and has_labels:
+            if recipe.needs_root and self.root is None:
+                raise ValueError("fields outside the table, and columns of folders, need `root`, the folder of images")
+            has_columns = self.label_columns or any(map(self.columns.get, TARGETS))
+            if self.roles.keys() & OBJECTIVES and (self.label_columns or (has_columns and not self.key)):
+                raise ValueError("name the labels only once: in `roles`, in `columns`, or as `label_columns`")
+            in_layout = placeholders_in(*self.layout) & {"class", "subclass"}
+            if in_layout and (has_columns or not (self.key or "label" in self.columns)):
                 hint = "write * in the place of {class}, or set `columns: {label: null}`"
                 raise ValueError(f"the table gives the classes: {hint}")
+            if self.key and not (in_layout or recipe.target in recipe.roles):
+                raise ValueError("name the column of the labels, as in `roles: {class: label}`")
             check_layout(self.layout)
-            FieldRoles(self.roles, self.tables)
             return self
 
     params: Params
 
     def images(self, cache: Path) -> Images:
         """All images that the file lists. Raises DataError, naming the row."""
-        p = self.params
-        images = read_table(
-            p.file,
-            p.on_unreadable,
-            p.columns,
-            p.encoding,
-            p.classes,
-            separator=p.separator,
-            label_columns=p.label_columns,
-            one_hot=p.one_hot,
-            header=p.header,
-            index=index_images(p.root, p.layout, p.exclude) if p.root else None,
-            groups=p.groups,
-            skip_tables=p.skip_tables,
-            folder_columns=p.folder_columns,
-            roles=FieldRoles(p.roles, p.tables, p.exclude),
-            has_labels=not p.has_classes_in_paths,
-        )
-        return with_split(images, {part: part for part in images.parts}) if p.complete_split else images
+        return load_images(self.params.recipe())

@@ -7,12 +7,13 @@ from pydantic import Field, model_validator
 
 from quorate.schemas.base import Frozen, Label, Plugin
 from quorate.workers.data.images import Images, OnUnreadable
-from quorate.workers.data.reading.field_roles import FieldRoles, RoleFields
-from quorate.workers.data.reading.group_rules import Rules
-from quorate.workers.data.reading.image_folders import Expected, read_folders
-from quorate.workers.data.reading.joined_tables import Join
+from quorate.workers.data.reading.class_folders import Expected
 from quorate.workers.data.reading.layouts import check_layout
+from quorate.workers.data.reading.loader import load_images
+from quorate.workers.data.reading.old_keys import Rules
 from quorate.workers.data.reading.path_patterns import PathPattern, Pattern
+from quorate.workers.data.reading.recipe import Recipe, RoleTexts, parse_roles
+from quorate.workers.data.reading.tables import Join
 
 
 class Folder(Plugin):
@@ -32,10 +33,10 @@ class Folder(Plugin):
         on_unreadable: `fail` stops at a file that is not an image; `skip` leaves it out and counts it. To skip, every
         file is decoded once more when a worker begins with a run.
         groups: what ties images together, so that they stay in one part of the split: patterns for their names, such
-        as `"{group}_frame*"`; columns of tables under `root`: `{table: slides.csv, image: file, column: slide}`; or
-        neighbours in number or time: `{neighbours: 20}`, `{neighbours: 5min}`.
-        roles: the fields that give the class, owner, domain, group or split, whatever the layout says, e.g.
-        `{class: "patients.csv:grade", group: folder1}`.
+        as `"{group}_frame*"`; neighbours in number or time: `{neighbours: 20}`, `{neighbours: 5min}`; or, in older
+        experiments, columns of tables under `root`: `{table: slides.csv, image: file, column: slide}`.
+        roles: the fields that give the class, labels, caption, owner, domain, group or split, whatever the layout
+        says, e.g. `{class: "patients.csv:grade", group: folder1}`.
         tables: how the tables of these fields are joined to the images, by their paths from `root`, e.g.
         `{patients.csv: {key: id, matches: folder1}}`.
         """
@@ -49,15 +50,20 @@ class Folder(Plugin):
         expect: Expected | None = None
         on_unreadable: OnUnreadable = "fail"
         groups: Rules = Field(default=(), exclude_if=lambda rules: not rules)
-        roles: RoleFields = Field(default={}, exclude_if=lambda roles: not roles)
+        roles: RoleTexts = Field(default={}, exclude_if=lambda roles: not roles)
         tables: dict[str, Join] = Field(default={}, exclude_if=lambda tables: not tables)
+
+        def recipe(self) -> Recipe:
+            """How these parameters read the images. Raises ValueError."""
+            values = {name: getattr(self, name) for name in Folder.Params.model_fields}
+            return Recipe(**values | {"roles": parse_roles(self.roles, self.tables)})
 
         @model_validator(mode="after")
         def _check_patterns(self) -> Self:
-            if "class" not in self.roles and any("class" not in PathPattern(text).fields for text in self.layout):
+            has_labels = self.recipe().target in self.roles
+            if not has_labels and any("class" not in PathPattern(text).fields for text in self.layout):
                 raise ValueError('a layout needs {class}, as in "{class}/{owner}/*"')
             check_layout(self.layout)
-            FieldRoles(self.roles, self.tables)
             if self.layout and self.domains is not None:
                 raise ValueError("give either `layout` or `domains`")
             if self.split_lists and PathPattern(self.split_lists).fields != ["split"]:
@@ -68,16 +74,4 @@ class Folder(Plugin):
 
     def images(self, cache: Path) -> Images:
         """All images under root. Raises DataError."""
-        p = self.params
-        return read_folders(
-            p.root,
-            p.domains,
-            p.classes,
-            p.expect,
-            p.on_unreadable,
-            layout=p.layout or (("**",) if "class" in p.roles else ()),
-            exclude=p.exclude,
-            split_lists=p.split_lists,
-            groups=p.groups,
-            roles=FieldRoles(p.roles, p.tables, p.exclude),
-        )
+        return load_images(self.params.recipe())

@@ -1,7 +1,6 @@
 """Images from the Hugging Face hub, or from files in its format."""
 
 from collections.abc import Iterable, Iterator
-from dataclasses import replace
 from pathlib import Path
 from typing import Any, Self
 
@@ -13,9 +12,10 @@ from quorate.schemas.base import Frozen, digest
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.objective import Objective
 from quorate.schemas.validation_errors import suggestion
+from quorate.workers.data.findings import Finding, note
 from quorate.workers.data.images import NO_DOMAIN, Images, ListedImage, OnUnreadable, Part, build_images, check_files
-from quorate.workers.data.reading.image_tables import parse_cell
-from quorate.workers.data.reading.image_texts import build_with_texts, split_labels, without_vector
+from quorate.workers.data.reading.cells import parse_cell, split_labels, without_vector
+from quorate.workers.data.reading.image_texts import build_with_texts
 from quorate.workers.data.reading.part_names import part_named
 from quorate.workers.data.train_test_split import complete_split
 from quorate.workers.pixels.decoding import SUFFIXES
@@ -70,9 +70,9 @@ class HuggingFace:
         if not isinstance(loaded, dict) or len(loaded) == 1:
             only = loaded if not isinstance(loaded, dict) else next(iter(loaded.values()))
             others = sorted(set(only.info.splits or ()) - {self.params.split}) if self.params.split else []
-            notes = (f"not read: split {', '.join(others)} (data.params.split: null keeps all splits)",)
+            text = f"not read: split {', '.join(others)} (data.params.split: null keeps all splits)"
             images = self._build(self._listed(library, only, kept))
-            return replace(images, notes=(*images.notes, *notes)) if others else images
+            return images.with_findings(note("other splits", text)) if others else images
         parts = {name: self._part(name, loaded) for name in loaded}
         listed = [i._replace(part=parts[name]) for name in loaded for i in self._listed(library, loaded[name], kept)]
         if self.texts:  # the rows of an image are joined, so it can be in one part only
@@ -98,7 +98,8 @@ class HuggingFace:
             raise DataError(f"{self.where}: no row has a label")
         images = build_images(*check_files(ordered, Path(self.where), self.params.on_unreadable))
         unlabelled = len(listed) - len(ordered)
-        return replace(images, notes=(f"left out (no label): {unlabelled:,}",)) if unlabelled else images
+        left = Finding("no label", f"left out (no label): {unlabelled:,}", level="left out")
+        return images.with_findings(left) if unlabelled else images
 
     def _part(self, split: str, known: Iterable[str]) -> Part:
         """What a split is for. Raises DataError."""

@@ -7,7 +7,8 @@ from pydantic import Field
 from quorate.infra.file_status import is_dir
 from quorate.schemas.base import Frozen, Plugin, canonical, digest
 from quorate.schemas.errors import DataError
-from quorate.workers.data.images import Images, read_folder
+from quorate.workers.data.images import Images
+from quorate.workers.data.reading.loader import read_folder
 from quorate.workers.data.shapes import generator
 
 

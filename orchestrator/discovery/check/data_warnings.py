@@ -13,7 +13,7 @@ from quorate.orchestrator.formatting import counted, listed, path_text
 from quorate.workers.class_names import join_quoted
 from quorate.workers.data.images import Images, Indices
 from quorate.workers.data.owners import Owner, Owners
-from quorate.workers.data.reading.image_tables import MAYBE_MISSING
+from quorate.workers.data.reading.cells import MAYBE_MISSING
 
 
 def data_warnings(images: Images, owners: Owners) -> list[str]:

@@ -16,7 +16,7 @@ from quorate.schemas.errors import DataError
 from quorate.workers.data.images import Images
 from quorate.workers.data.reading.neighbours import NeighbourRule, has_numbers, has_times, neighbour_keys
 from quorate.workers.data.reading.path_fields import FILE_NAME
-from quorate.workers.data.reading.table_columns import is_group_name
+from quorate.workers.data.reading.tables import is_group_name
 
 NEARLY_ALL = 0.85
 """A field is as good as the best one if it keeps this share of its pairs together."""

@@ -62,7 +62,7 @@ def _missed_groups(owners: Sequence[Owner]) -> Iterator[str]:
         classes=own[0].classes,
         groups=tuple(key for images in own for key in images.copies),  # these stay together anyway
     )
-    if not any(images.groups for images in own) and (rules := named_rules(images, Path())):
+    if not any(images.groups for images in own) and (rules := named_rules(images)):
         yield (
             "the names suggest groups, whose images may be both trained and tested on "
             f"(to keep them together, set `groups: {json.dumps(rules, ensure_ascii=False)}` in data.params)"

@@ -25,10 +25,10 @@ from quorate.orchestrator.discovery.propose.tables import NOT_LABELS
 from quorate.orchestrator.discovery.show.field_list import class_answers, values_of
 from quorate.orchestrator.formatting import counted
 from quorate.workers.data.images import Images
-from quorate.workers.data.reading.field_values import are_marks
+from quorate.workers.data.reading.cells import are_marks
 from quorate.workers.data.reading.name_words import stem, words
 from quorate.workers.data.reading.part_names import part_named, parts_of, parts_within
-from quorate.workers.data.reading.table_columns import is_group_name
+from quorate.workers.data.reading.tables import is_group_name
 
 FEWEST_NAMES = 40
 """Fewer names that repeat are probably views or positions, such as `left`."""
@@ -117,11 +117,11 @@ def _field_with(classes: set[str], places: Sequence[int], fields: Sequence[Field
 def _unused_labels(decision: Decision) -> Iterator[str]:
     """A warning if folders were preselected, although a table says other things about many images."""
     files, images = decision.files, decision.trial.images
-    if decision.trial.reading.name != "folder" or files.choices.names_classes:
+    if not decision.trial.reading.is_folder or files.choices.names_classes:
         return
     columns = [field for field in class_candidates(files.fields) if isinstance(field, ColumnField)]
     columns = [field for field in columns if field.column and not is_group_name(field.title)]
-    columns = [field for field in columns if not field.join.matches or not field.written.startswith("../")]
+    columns = [field for field in columns if not field.join.matches or not field.source.table.startswith("../")]
     columns = [own for own in columns if own.join.key or not own.join.header or label_rank(own.title)]
     taken = {name.rpartition(":")[2] for names in files.choices.roles.values() for name in names}
     columns = [field for field in columns if field.title not in taken]
@@ -159,7 +159,7 @@ def _unused_split(decision: Decision) -> Iterator[str]:
         option = Option(roles={"split": (best.name, *tables)})
         yield f"the data give a split of {counted(count, 'image')}; to keep it, add {option}"
         return
-    used = {*decision.trial.data.hold_out, *images.classes, *decision.trial.reading.params.get("classes", ())}
+    used = {*decision.trial.data.hold_out, *images.classes, *decision.trial.reading.recipe.classes}
     used |= set(images.clients) if "owner" in files.choices.roles else set()
     for field in (own for own in fields if isinstance(own, PathField) and not own.span and len(own.counts) > 1):
         for value in (value for value in _maybe_for_testing(field) if value not in used):
@@ -185,8 +185,8 @@ def _test_table(split: Field, decision: Decision) -> dict[str, int]:
 
 def _words_beside_flags(decision: Decision) -> Iterator[str]:
     """A warning if columns with 0 and 1 were preselected as several labels, although another column has words."""
-    files, params = decision.files, decision.trial.reading.params
-    if "label_columns" not in params or "one_hot" in params or files.choices.names_classes:
+    files, recipe = decision.files, decision.trial.reading.recipe
+    if not recipe.flags or recipe.target == "class" or files.choices.names_classes:
         return
     columns = [
         own for own in class_candidates(files.fields) if isinstance(own, ColumnField) and not are_marks(own.counts)

@@ -7,8 +7,10 @@ from pathlib import Path
 import numpy as np
 
 from quorate.orchestrator.discovery.check.doubts import Doubt, doubts_of, dropped
-from quorate.orchestrator.discovery.propose.groups import preselected_rules
-from quorate.orchestrator.discovery.propose.renames import with_patterns_applied
+from quorate.orchestrator.discovery.check.odd_cells import odd_cells
+from quorate.orchestrator.discovery.propose.files import Files
+from quorate.orchestrator.discovery.propose.groups import with_named_groups
+from quorate.orchestrator.discovery.propose.renames import rename_patterns, with_patterns_applied
 from quorate.orchestrator.discovery.reading import Choices, Reading
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import DataError
@@ -16,7 +18,7 @@ from quorate.schemas.experiment import Data
 from quorate.schemas.objective import FEWEST_CLASSES
 from quorate.workers.data.images import Images
 from quorate.workers.data.owners import Owners, owners_of, read_images
-from quorate.workers.data.reading.layouts import matching_files
+from quorate.workers.data.reading.data_params import data_of
 from quorate.workers.data.reading.part_names import part_named
 
 SIMULATED_OWNERS = 4
@@ -38,7 +40,7 @@ class Trial:
     @cached_property
     def doubts(self) -> list[Doubt]:
         """What suggests that the reading is wrong."""
-        drops = dropped(self.images, self.reading.params.get("root", Path()), self.reading.dropped)
+        drops = dropped(self.images, self.reading.recipe.root or Path(), self.reading.dropped)
         return [*drops, *doubts_of(self.images, self.owners)]
 
     @property
@@ -47,13 +49,14 @@ class Trial:
         return self.data.partition is not None and self.data.partition.name != "by_domain"
 
 
-def try_reading(reading: Reading, choices: Choices, cache: Path, *, is_site: bool) -> Trial:
+def try_reading(reading: Reading, files: Files, cache: Path, *, is_site: bool) -> Trial:
     """The result of a reading. Raises DataError."""
-    reading, data, images = read_with_groups(as_one_client(reading, choices) if is_site else reading, choices, cache)
+    reading = as_one_client(reading, files.choices) if is_site else reading
+    reading, data, images = read_with_groups(reading, files, cache)
     if not is_site and len(images.classes) < FEWEST_CLASSES[images.objective]:
-        where, unreadable = reading.params.get("file") or reading.params.get("root"), len(images.skipped)
+        where, unreadable = reading.recipe.file or reading.recipe.root, len(images.skipped)
         besides = f", besides {unreadable:,} files that cannot be read" if unreadable else ""
-        message = f"{where or 'the data'} has a single class, {images.classes[0]!r}{besides}"
+        message = f"{where} has a single class, {images.classes[0]!r}{besides}"
         raise DataError(f"{message}: a classifier needs two")
     if is_site:
         return Trial(reading, data, images, owners_of(images, data, seed=0, site="site"), "this site")
@@ -63,48 +66,43 @@ def try_reading(reading: Reading, choices: Choices, cache: Path, *, is_site: boo
 
 def read(reading: Reading, cache: Path) -> tuple[Data, Images]:
     """The data of a reading and their images. They skip unreadable files if there are any. Raises DataError."""
-    data = Data(name=reading.name, params=dict(reading.params))
+    data = reading.huggingface or data_of(reading.recipe)
     try:
         images = read_images(data, cache)
     except DataError:
-        data = Data(name=reading.name, params={**reading.params, "on_unreadable": "skip"})
+        data = Data(name=data.name, params={**data.params, "on_unreadable": "skip"})
         images = read_images(data, cache)
     for_testing = () if images.parts else (name for name in set(images.domains) if part_named(name) in ("val", "test"))
     return data.model_copy(update={"hold_out": tuple(sorted(for_testing))}), images
 
 
-def read_with_groups(reading: Reading, choices: Choices, cache: Path) -> tuple[Reading, Data, Images]:
+def read_with_groups(reading: Reading, files: Files, cache: Path) -> tuple[Reading, Data, Images]:
     """As `read`, with the patterns of `--rename`, and with preselected groups if none are chosen. Raises DataError."""
+    choices = files.choices
     data, images = read(reading, cache)
-    if reading.rename_patterns:
+    if rename_patterns(choices.classes, reading.classes):
         reading = with_patterns_applied(reading, choices.classes, images.classes)
         data, images = read(reading, cache)
-    if reading.name == "huggingface" or "group" in choices.columns or "group" in choices.roles:
+    reading = reading.with_findings(*odd_cells(reading.recipe, images, files))
+    if reading.huggingface or "group" in choices.columns or "group" in choices.roles:
         return reading, data, images
-    own = list(matching_files(reading.params["file"])) if reading.name == "csv" else []
-    root = reading.params.get("root") or own[0].parent
-    rules, warnings = preselected_rules(images, root, [f for f in reading.tables if f not in own], choices.encoding)
-    reading = reading.changed({}, *warnings)
-    if rules:
-        reading = reading.changed({"groups": rules})
-        data, images = read(reading, cache)
-    return reading, data, images
+    grouped = with_named_groups(reading, images, files)
+    return (grouped, data, images) if grouped.recipe == reading.recipe else (grouped, *read(grouped, cache))
 
 
 def as_one_client(reading: Reading, choices: Choices) -> Reading:
     """The reading with domains in place of guessed owners, because the names of a site's clients leave it."""
+    recipe, data = reading.recipe, reading.huggingface
     if "owner" in choices.roles:
         return reading
-    params = dict(reading.params)
-    if "layout" in params and not choices.layout:
-        params["layout"] = [text.replace("{owner}", "{domain}") for text in params["layout"]]
-    if reading.name == "csv":
-        params["file"] = Path(str(params["file"]).replace("{owner}", "{domain}"))
-    if reading.name == "csv" and "client" not in choices.columns and reading.owners:
-        params["columns"] = {**params.get("columns", {}), "client": None}
-    if reading.name == "huggingface" and "client" not in choices.columns:
-        params.pop("client", None)
-    return replace(reading, params=params)
+    if not choices.layout:
+        recipe = replace(recipe, layout=tuple(text.replace("{owner}", "{domain}") for text in recipe.layout))
+    if recipe.file:
+        recipe = replace(recipe, file=Path(str(recipe.file).replace("{owner}", "{domain}")))
+    if "client" not in choices.columns:
+        recipe = recipe.with_role("owner")
+        data = data and Data(name=data.name, params={k: value for k, value in data.params.items() if k != "client"})
+    return replace(reading, recipe=recipe, huggingface=data)
 
 
 def _with_owners(data: Data, images: Images, *, by_domain: bool) -> tuple[Data, Owners, str]:

@@ -1,7 +1,8 @@
-"""Looks up the fields that `--role` names, and writes them as the parameters `roles` and `tables`."""
+"""Looks up the fields that `--role` names."""
 
-from collections.abc import Collection, Iterator, Sequence
-from typing import Any, NamedTuple
+from collections.abc import Sequence
+from pathlib import Path
+from typing import NamedTuple
 
 from quorate.orchestrator.discovery.options import Option
 from quorate.orchestrator.discovery.propose.column_fields import full_name
@@ -11,11 +12,11 @@ from quorate.orchestrator.discovery.propose.tables import JOINED_NAME
 from quorate.orchestrator.discovery.reading import ROLES
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.validation_errors import suggestion
-from quorate.workers.data.reading.field_roles import SELECTIONS, selection
-from quorate.workers.data.reading.field_values import table_of
+from quorate.workers.data.reading.fields import MAIN, Column, Selection, Source, combine
 from quorate.workers.data.reading.neighbours import NeighbourRule
 from quorate.workers.data.reading.part_names import parts_of
-from quorate.workers.data.reading.table_columns import plain
+from quorate.workers.data.reading.recipe import SELECTIONS
+from quorate.workers.data.reading.tables import plain
 
 NEIGHBOURS = "neighbours:"
 
@@ -27,10 +28,12 @@ class Chosen(NamedTuple):
     fields: Sequence[Field]
     values: str = ""
 
-    @property
-    def written(self) -> str:
-        """How the parameter `roles` writes it."""
-        return "+".join(field.written for field in self.fields) + self.values
+    def source(self, main: Path | None = None) -> Source:
+        """What a recipe with this main table calls it."""
+        in_main = {own.source: Column(MAIN, own.column) for own in self.columns if own.table == main and own.column}
+        parts = [own.source for own in self.fields]
+        field = combine([in_main.get(own, own) if isinstance(own, Column) else own for own in parts])
+        return Selection(field, self.values[1:] if self.values else "*") if self.role in SELECTIONS else field
 
     @property
     def columns(self) -> list[ColumnField]:
@@ -66,30 +69,13 @@ class ChosenFields:
     def values(self, role: str) -> list[str]:
         """For each image the value of the first of a role's fields that it has."""
         lists = [
-            own.fields[0].values if len(own.fields) == 1 else self._files.joined.values.of(own.written)
+            own.fields[0].values if len(own.fields) == 1 else self._files.joined.values.of(own.source())
             for own in self.of(role)
         ]
         return [next(filter(None, values), "") for values in zip(*lists, strict=True)]
 
-    def params(self, chosen: Collection[Chosen]) -> dict[str, Any]:
-        """The parameters that give some of the fields their roles."""
-        roles = {own.role: _short([same.written for same in chosen if same.role == own.role]) for own in chosen}
-        tables = dict(table for own in chosen for field in own.columns for table in self._tables(field.written))
-        return {key: value for key, value in {"roles": roles, "tables": tables}.items() if value}
-
-    def _tables(self, name: str) -> Iterator[tuple[str, dict[str, Any]]]:
-        """The table of a field, and those through which it is joined."""
-        joins = self._files.joined.joins
-        while table := table_of(name, joins):
-            join = joins[table]
-            yield (
-                table,
-                join.model_dump(mode="json", exclude_defaults=True) | ({"key": _short(join.key)} if join.key else {}),
-            )
-            name = join.matches or ""
-
     def _chosen(self, role: str, text: str) -> Chosen:
-        name = selection(text)[0] if role in SELECTIONS else text
+        name = text.partition("=")[0] if role in SELECTIONS else text
         fields = [found] if (found := self._field(name, role)) else [self._known(own) for own in name.split("+")]
         chosen = Chosen(role, fields, text.removeprefix(name))
         if empty := next((field for field in fields if not field.counts), None):
@@ -146,7 +132,3 @@ def _neighbours(name: str) -> NeighbourRule:
     except ValueError:
         hint = "write neighbours:20 for blocks of 20 running numbers, or neighbours:5min for visits"
         raise ConfigError(f"--role group={name} names no count and no duration", hint=hint) from None
-
-
-def _short(texts: Sequence[str]) -> str | list[str]:
-    return texts[0] if len(texts) == 1 else list(texts)

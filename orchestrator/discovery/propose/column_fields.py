@@ -5,15 +5,14 @@ from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
+from quorate.infra.formats.tables import WrongEncoding
 from quorate.orchestrator.discovery.propose.fields import ColumnField, below
-from quorate.orchestrator.discovery.propose.side_tables import joined_columns
 from quorate.orchestrator.discovery.propose.table_rows import images_of
 from quorate.orchestrator.discovery.propose.tables import Family, TableSearch
 from quorate.schemas.errors import DataError
-from quorate.workers.data.reading.group_rules import TableRule
-from quorate.workers.data.reading.joined_tables import Join
+from quorate.workers.data.reading.fields import Column
 from quorate.workers.data.reading.path_fields import PATH_FIELD
-from quorate.workers.data.reading.table_columns import plain
+from quorate.workers.data.reading.tables import plain
 
 
 def column_fields(search: TableSearch, families: Sequence[Family], others: Sequence[Path]) -> list[ColumnField]:
@@ -40,54 +39,28 @@ def full_name(field: ColumnField, root: Path) -> str:
 
 
 def _of_table(file: Path, search: TableSearch) -> Iterator[ColumnField]:
+    """The columns of a table without labels. If it is not UTF-8, any encoding keeps its different ids apart."""
     with suppress(DataError):
-        if columns := search.open(file):
+        try:
+            columns = search.open(file)
+        except WrongEncoding:
+            search = TableSearch(search.tree, replace(search.choices, encoding=search.choices.encoding or "latin-1"))
+            columns = search.open(file)
+        if columns:
             yield from _of_family(Family(file, [(columns, {})]), search)
-            return
-    for rule, keys in joined_columns(file, search.tree.root, search.tree.images, search.choices.encoding):
-        join = Join(key=rule.image, matches="name", encoding=rule.encoding)
-        yield ColumnField(
-            rule.column, keys, f"{rule.table}:{rule.column}", rule.column, file, rule.column, join, rule=rule
-        )
 
 
 def _of_family(family: Family, search: TableSearch) -> Iterator[ColumnField]:
-    """A column whose name differs between the tables is known by its number."""
     sheets = [columns.whole for columns, _ in family.members]
     images = [images_of(columns, fields, search.index) for columns, fields in family.members]
-    first = max(sheets, key=lambda sheet: len(sheet.header))
-    flags = family.flags
-    header = [*first.header, *(name for name in flags if plain(name) not in map(plain, first.header))]
-
-    def key(place: int) -> str:
-        name = header[place]
-        return (
-            name
-            if name in flags or all(plain(name) in map(plain, sheet.header) for sheet in sheets)
-            else str(place + 1)
-        )
-
-    for place, name in enumerate(header):
-        if not name or place == first.path:
-            continue
+    widest = max(sheets, key=lambda sheet: len(sheet.header))
+    places = {family.column(widest, i): name for i, name in enumerate(widest.header) if name and i != widest.path}
+    table, join = below(family.file, search.tree.root), family.join(search.choices.encoding)
+    for column, name in (places | {name: name for name in family.flags}).items():
         cells: dict[str, str] = {}
         for sheet, paths in zip(sheets, images, strict=True):
             with suppress(DataError):  # this table has fewer columns
-                cells.update(zip(paths, sheet.values(sheet.index_of(key(place))), strict=True))
+                cells.update(zip(paths, sheet.values(sheet.index_of(column if join.header else name)), strict=True))
         values = [cells.get(path, "") for path in search.tree.images]
-        table, encoding = below(family.file, search.tree.root), search.choices.encoding
-        rule = TableRule(table=table, image=(key(first.path),), column=key(place), encoding=encoding)
-        shown = name if first.has_header else f"column{name}"
-        join = Join(key=(*first.folders, key(first.path)), header=first.has_header, encoding=encoding)
-        field = ColumnField(
-            shown,
-            values,
-            f"{table}:{key(place) if first.has_header else shown}",
-            shown,
-            family.file,
-            key(place),
-            join,
-            family,
-        )
-        has_rule = first.has_header and not (family.skipped or first.folders)
-        yield replace(field, rule=rule if has_rule else None, is_filled=all(cells.values()))
+        title = name if join.header else column
+        yield ColumnField(title, values, Column(table, column), title, family.file, join, family, all(cells.values()))

@@ -1,24 +1,22 @@
 """Guesses what the columns of a table mean, from their names and their values."""
 
 import re
-import shlex
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
-from difflib import get_close_matches
 from functools import cached_property
-from typing import Any
 
 from quorate.orchestrator.discovery.options import Option, Question
 from quorate.orchestrator.discovery.propose.sheets import Sheet
 from quorate.schemas.errors import DataError
 from quorate.schemas.names import reading
-from quorate.workers.data.reading.image_texts import FLAGS, split_labels
+from quorate.workers.data.reading.cells import CHOICES, FLAGS, NO_LABEL, split_labels
+from quorate.workers.data.reading.old_keys import TARGETS
 from quorate.workers.data.reading.part_names import part_named
-from quorate.workers.data.reading.table_columns import NO_LABEL, TARGETS, flag_columns, is_group_name, plain
-from quorate.workers.data.reading.unused_rows import FEW_DISPUTED
-from quorate.workers.data.train_test_split import PARTS
+from quorate.workers.data.reading.role_values import ANNOTATOR
+from quorate.workers.data.reading.rows import FEW_DISPUTED
+from quorate.workers.data.reading.tables import column_indices, is_group_name, plain
 
 LABEL_WORDS = (
     *("label", "class", "classification", "diagnosis", "dx", "category"),
@@ -37,6 +35,9 @@ PERSON = re.compile("pat|subject|person|mrn|pid", re.IGNORECASE)
 
 FEWEST_GROUPS = 8
 """With fewer values, a column such as `part` names kinds, not pieces."""
+
+SLIPS = 0.05
+"""A column keeps its role if up to this share of its cells are not understood."""
 
 MOST_OPTIONS = 6
 _MANY_VALUES = 12
@@ -76,10 +77,26 @@ class Columns:
         return next((self.roles[role] for role in TARGETS if role in self.roles), None)
 
     @cached_property
-    def flags(self) -> dict[str, list[bool]]:
-        """The columns with 0 or 1 for one class each, with their values, if no single column has the labels."""
-        columns = self._flag_columns if self.target is None else {}
-        return {name: [FLAGS[cell.lower()] for cell in self.sheet.values(i)] for name, i in columns.items()}
+    def flags(self) -> dict[str, list[bool | None]]:
+        """The columns with 0 or 1 for one class each, if no single column has the labels. None is any other cell."""
+        sheet = self.sheet
+        free = self._free if sheet.has_header and self.target is None else []
+        names = self._chosen_flags or [sheet.header[i] for i in free if are_flags(sheet.values(i))]
+        if len(names) < 2 and not self._chosen_flags:
+            return {}
+        return {name: [FLAGS.get(cell.lower()) for cell in sheet.values(sheet.index_of(name))] for name in names}
+
+    @property
+    def has_several_labels(self) -> bool:
+        """Whether an image may have several labels, or none."""
+        rows = zip(*self.flags.values(), strict=True)
+        return "labels" in self.roles or any(row.count(True) != 1 for row in rows if None not in row)
+
+    @property
+    def separator(self) -> str | None:
+        """A separator that leaves the commas in Label Studio's single choices alone, if that is needed."""
+        single = [cell for cell in self.labels if not CHOICES.fullmatch(cell)] if "labels" in self.roles else []
+        return "|" if len(single) < len(self.labels) and re.search("[,;]", "".join(single)) else None
 
     @cached_property
     def labels(self) -> list[str]:
@@ -92,10 +109,10 @@ class Columns:
     @property
     def tags(self) -> Counter[str]:
         """How often each label occurs in a column with several for each image."""
-        found = Counter[str]()
+        found, separator = Counter[str](), self.separator
         for cell in self.labels if "labels" in self.roles else ():
             with suppress(DataError):  # reported with its row when the table is read
-                found.update(split_labels(cell, None, ""))
+                found.update(split_labels(cell, separator, ""))
         return found
 
     @property
@@ -104,40 +121,13 @@ class Columns:
         found = [i for i in self._free if 2 <= self._distinct(i) <= max(2, len(self.sheet.rows) // 2)]
         return sorted(found, key=lambda i: (not label_rank(self.sheet.header[i]), self._distinct(i) > _MANY_VALUES))
 
-    @property
-    def other_labels(self) -> list[int]:
-        """The unused columns whose names suggest labels too, and that say something else."""
-        named = [i for i in self.candidates if label_rank(self.sheet.header[i])]
-        return [i for i in named if self.labels and not divide_alike(self.sheet.values(i), self.labels)]
-
-    def params(self, *, by_number: bool = False) -> dict[str, Any]:
-        """The parameters of the data set `csv` for these roles, without those that have their default."""
-        names = {role: str(i + 1) if by_number else self.sheet.header[i] for role, i in self.roles.items()}
-        implied = ("path", "label", *ROLE_NAMES)
-        columns: dict[str, str | None] = {r: name for r, name in names.items() if plain(name) != r or r not in implied}
-        unused = [plain(self.sheet.header[i]) for i in self._free]
-        columns |= {r: None for r in ROLE_NAMES if r not in names and get_close_matches(r, unused, cutoff=0.8)}
-        is_one_hot = bool(self.flags) and all(sum(row) == 1 for row in zip(*self.flags.values(), strict=True))
-        found = {"columns": columns, "label_columns": list(self.flags), "one_hot": is_one_hot}
-        found["folder_columns"] = list(self.sheet.folders)
-        if "split" in self.roles:
-            found["complete_split"] = set(map(part_named, self.sheet.values(self.roles["split"]))) != set(PARTS)
-        header = {} if self.sheet.has_header else {"header": False}
-        return header | {key: value for key, value in found.items() if value}
-
-    def option(self, column: int) -> str:
-        """The option that makes a column the labels, with some of its values."""
-        return f"--column {shlex.quote(f'label={self.sheet.header[column]}')} ({self.sheet.examples(column)})"
-
     def is_like(self, other: "Columns") -> bool:
-        """Whether one set of parameters reads both tables."""
+        """Whether one recipe reads both tables: their columns have the same titles, or the same places."""
+        one, two = ({role: plain(own.sheet.header[i]) for role, i in own.roles.items()} for own in (self, other))
         if self.flags.keys() & other.flags.keys():
-            return (
-                self.params().get("columns") == other.params().get("columns")
-                and self.roles.keys() == other.roles.keys()
-            )
-        is_same_place = self.roles == other.roles and len(self.sheet.header) == len(other.sheet.header)
-        return is_same_place or (self.params() == other.params() and self.roles.keys() == other.roles.keys())
+            return one == two
+        has_same_places = self.roles == other.roles and len(self.sheet.header) == len(other.sheet.header)
+        return has_same_places or (one == two and not (self.flags or other.flags))
 
     def question(self) -> DataError | None:
         """Asks which column has the images or the labels, if that is not known."""
@@ -160,15 +150,6 @@ class Columns:
     def _free(self) -> list[int]:
         return [i for i, name in enumerate(self.sheet.header) if name and i not in self.roles.values()]
 
-    @property
-    def _flag_columns(self) -> dict[str, int]:
-        names = flag_columns(self.sheet.header, self.sheet.rows) if self.sheet.has_header else []
-        if other := next((name for name in self._chosen_flags if name not in names), None):
-            hint = "columns can be joined if each has 0 or 1 for one class"
-            raise DataError(f"{self.sheet.file}: the column {other!r} has other values than 0 and 1", hint=hint)
-        columns = {name: i for name in self._chosen_flags or names if (i := self.sheet.index_of(name)) in self._free}
-        return columns if len(columns) > 1 or self._chosen_flags else {}
-
     def _distinct(self, column: int) -> int:
         return len(set(self.sheet.values(column)) - {""})
 
@@ -183,7 +164,8 @@ class Columns:
             return is_group_name(name) and fewest <= len(values) < len(self.sheet.rows)
         is_named = bool(ROLE_NAMES[role].fullmatch(name))
         if role == "split":
-            return all(map(part_named, values)) and (is_named or len(values) > 1)
+            is_mostly = is_named and nearly_all(self.sheet.values(column), part_named)
+            return is_mostly or (all(map(part_named, values)) and len(values) > 1)
         return is_named
 
     def _guess_target(self) -> dict[str, int]:
@@ -203,12 +185,17 @@ class Columns:
         return "labels" if self._has_several_labels(column) else "label"
 
     def _has_several_labels(self, column: int) -> bool:
-        """Whether cells list several labels, or more than a few images have rows with different ones."""
-        cells, paths = self.sheet.values(column), self.sheet.values(self.sheet.path)
-        is_plural = plain(self.sheet.header[column]).endswith("labels")
+        """Whether cells list several labels, or one annotator has given more than a few images different ones."""
+        sheet, cells = self.sheet, self.sheet.values(column)
+        is_plural = plain(sheet.header[column]).endswith("labels")
         separators = re.compile(r"^\[|[|;,]|^$" if is_plural else r"^\[|\|")
-        pairs = set(zip(paths, map(reading, cells), strict=True))
-        return any(map(separators.search, cells)) or len(pairs) - len(set(paths)) > FEW_DISPUTED * len(set(paths))
+        if any(separators.search(cell) or CHOICES.fullmatch(cell) for cell in set(cells)):
+            return True
+        annotators = sheet.values(column_indices(sheet.header).get(ANNOTATOR, sheet.path))
+        rows = zip(sheet.values(sheet.path), annotators, cells, strict=True)
+        answers = {(path, annotator, reading(cell)) for path, annotator, cell in rows if cell not in NO_LABEL}
+        tasks = {(path, annotator) for path, annotator, _ in answers}
+        return len(answers) - len(tasks) > FEW_DISPUTED * len(tasks)
 
     def _in_words(self, column: int) -> int:
         """The column, or one that has a word for each of its numbers."""
@@ -217,6 +204,17 @@ class Columns:
             return column
         same = (i for i in self._free if divide_alike(self.sheet.values(i), numbers))
         return next((i for i in same if not any(map(str.isdecimal, self.sheet.values(i)))), column)
+
+
+def nearly_all(cells: Sequence[str], is_known: Callable[[str], object]) -> bool:
+    """Whether all cells are known but for a few slips, which the reader then names."""
+    slips = sum(count for cell, count in Counter(cells).items() if not is_known(cell))
+    return slips <= round(SLIPS * len(cells))
+
+
+def are_flags(cells: Sequence[str]) -> bool:
+    """Whether nearly all cells are 0 or 1."""
+    return nearly_all(cells, lambda cell: cell.lower() in FLAGS)
 
 
 def label_rank(name: str) -> tuple[int, int] | None:

@@ -11,12 +11,12 @@ from pathlib import Path
 from quorate.orchestrator.discovery.propose.columns import label_rank
 from quorate.orchestrator.discovery.propose.sheets import SAMPLE
 from quorate.orchestrator.discovery.propose.tables import Family
-from quorate.workers.data.reading.group_rules import TableRule
-from quorate.workers.data.reading.joined_tables import Join
+from quorate.workers.data.reading.fields import Column
 from quorate.workers.data.reading.name_parts import Span
 from quorate.workers.data.reading.name_words import stem
 from quorate.workers.data.reading.part_names import part_named, parts_of
 from quorate.workers.data.reading.path_fields import FILE_NAME, WHOLE_NAME, PathValues, Place
+from quorate.workers.data.reading.tables import Join
 
 DIGIT = re.compile(r"\d")
 HASH = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}|(?=\d*[a-f])[0-9a-f]{24,}", re.IGNORECASE)
@@ -41,12 +41,12 @@ MOST = 0.95
 class Field:
     """name: what the user calls it. values: one for each image; empty where an image has none.
 
-    written: what the parameter `roles` calls it.
+    source: what a recipe calls it.
     """
 
     name: str
     values: Sequence[str]
-    written: str
+    source: Place | Column
 
     @cached_property
     def counts(self) -> Counter[str]:
@@ -77,18 +77,20 @@ class PathField(Field):
 class ColumnField(Field):
     """A column of a table, or of a family of tables. Its name begins with that of the table if it is ambiguous.
 
-    title: its name alone. column: how parameters call it; empty if the field is the name of the table or list.
-    family: None if the data set `csv` cannot read the table. rule: the rule that makes it a group, if there is one.
-    is_filled: no row leaves it empty.
+    title: its name alone. family: None if it cannot be the main table. is_filled: no row leaves it empty.
     """
 
+    source: Column
     title: str
     table: Path
-    column: str
     join: Join
     family: Family | None = None
-    rule: TableRule | None = None
     is_filled: bool = False
+
+    @property
+    def column(self) -> str:
+        """Its title or number; empty if the field is the name of the table or list."""
+        return self.source.title
 
 
 class PathFields:
@@ -160,7 +162,7 @@ class PathFields:
         return not is_needless and (3 if level else 2) * having > lengths.total()
 
     def _field(self, place: Place) -> PathField:
-        return PathField(str(place), self.values.at(place), str(place), place.level, place.span)
+        return PathField(str(place), self.values.at(place), place, place.level, place.span)
 
 
 def below(file: Path, root: Path) -> str:

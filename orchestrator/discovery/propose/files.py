@@ -25,6 +25,7 @@ from quorate.workers.data.reading.file_tree import FileTree, folder_entries, lis
 from quorate.workers.data.reading.image_index import ImageIndex
 from quorate.workers.data.reading.layouts import match_layout
 from quorate.workers.data.reading.path_patterns import has_fields
+from quorate.workers.data.reading.recipe import Recipe
 
 MOST_SIDE_TABLES = 20
 """Tables in and beside the folder whose columns are fields, even if they have no labels."""
@@ -50,7 +51,7 @@ class _Listing:
 
     @cached_property
     def index(self) -> ImageIndex:
-        return ImageIndex(self.tree.root, match_layout(self.tree, self._layout))
+        return ImageIndex(self.tree.root, match_layout(self.tree, self._layout), any_extension=True)
 
 
 @remembered
@@ -78,6 +79,10 @@ class Files:
     def families(self) -> list[Family]:
         """The table that the user has named, or those in the folder that may have labels. Raises DataError."""
         return [table_family(self.source, self.tables)] if self.is_table else self.tables.families()
+
+    def family_of(self, recipe: Recipe) -> Family | None:
+        """The main table of a recipe, if it has one."""
+        return next((own for own in self.families if own.file == recipe.file), None) if recipe.file else None
 
     @cached_property
     def side_tables(self) -> list[Path]:

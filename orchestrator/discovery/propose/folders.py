@@ -6,7 +6,7 @@ from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from functools import lru_cache
-from pathlib import Path, PurePosixPath
+from pathlib import PurePosixPath
 
 from quorate.orchestrator.discovery.propose.columns import divide_alike
 from quorate.orchestrator.discovery.propose.levels import STORAGE, Level, layout_of, levels_of, role
@@ -14,11 +14,12 @@ from quorate.orchestrator.discovery.propose.table_rows import parts_in
 from quorate.orchestrator.discovery.reading import Reading
 from quorate.schemas.errors import DataError
 from quorate.workers.data.images import NO_DOMAIN
+from quorate.workers.data.reading.field_values import find_images
 from quorate.workers.data.reading.file_tree import FileTree
-from quorate.workers.data.reading.image_folders import list_class_folders
-from quorate.workers.data.reading.layouts import Listing, list_layout, match_layout
+from quorate.workers.data.reading.layouts import FoundImages, match_layout
 from quorate.workers.data.reading.part_names import part_named
-from quorate.workers.data.reading.path_patterns import PathPattern, _class_name, literal
+from quorate.workers.data.reading.path_patterns import PathPattern, class_name, literal
+from quorate.workers.data.reading.recipe import Recipe
 
 NAME_PATTERNS = (
     "{class}_*",
@@ -59,10 +60,10 @@ def folder_readings(tree: FileTree) -> list[Reading]:
 
 def readings_of_all_depths(best: Reading, tree: FileTree) -> list[Reading]:
     """Readings for classes at uneven depths, such as `ok/` beside `defect/crack/`, if the best one loses many."""
-    if best.images >= (1 - LOST) * len(tree.images) or "{split}" in str(best.option):
+    if best.images >= (1 - LOST) * len(tree.images) or "split" in best.recipe.placeholders:
         return []
     wrapper = os.path.commonpath([PurePosixPath(path).parent for path in tree.images])
-    if any("train" in map(part_named, text.split("/")) for text in best.option):
+    if any("train" in map(part_named, text.split("/")) for text in best.layout):
         return []  # what lies beside the training images is no class
     texts = (f"{literal(wrapper)}/{text}".removeprefix("/") for text in ("{class}/**", "**/{class}/*"))
     found = (reading_of(tree, [text]) for text in texts if any(map(PathPattern(text).match, tree.images)))
@@ -74,11 +75,9 @@ def reading_of(tree: FileTree, layout: Sequence[str], score: float = 0.0) -> Rea
     matched = match_layout(tree, layout)
     matches = matched.values()
     return Reading(
-        name="folder",
-        params={"root": tree.root, "layout": list(layout)},
-        option=tuple(word for text in layout for word in ("--layout", text)),
+        recipe=Recipe(root=tree.root, layout=tuple(layout)),
         images=len(matches),
-        classes=Counter(map(_class_name, matches)),
+        classes=Counter(map(class_name, matches)),
         owners=tuple(sorted({fields["owner"] for fields in matches if "owner" in fields})),
         score=score,
         dropped=[path for path in tree.images if path not in matched and not is_unlabelled_test(path)],
@@ -87,21 +86,19 @@ def reading_of(tree: FileTree, layout: Sequence[str], score: float = 0.0) -> Rea
 
 def without_usual_layout(reading: Reading) -> Reading:
     """The reading without its layout, if the data set `folder` finds the same images and classes by itself."""
-    params = dict(reading.params)
-    root, layout, exclude = params["root"], params.pop("layout"), params.get("exclude", ())
-    if "{group}" in layout[0] or "train" in map(part_named, reading.owners):
+    if "group" in reading.recipe.placeholders or "train" in map(part_named, reading.owners):
         return reading
+    short = replace(reading.with_recipe(layout=()), usual_layout=reading.layout)
     try:
-        usual = list_class_folders(root, None, None, exclude)
+        usual, _ = find_images(short.recipe)
     except DataError:
         return reading
-    domains = {image.domain for image in usual.images} - {NO_DOMAIN, *usual.splits}
-    if len(domains) > max(1, len(reading.owners)):  # the folders of a cross-validation, for example
+    domains = {fields["domain"] for fields in usual.images.values()}
+    if len(domains - {NO_DOMAIN, *usual.splits}) > max(1, len(reading.owners)):  # such as the folds of a study
         return reading
-    if all(part_named(image.domain) in ("val", "test") for image in usual.images):  # all would be held out
+    if all(part_named(domain) in ("val", "test") for domain in domains):  # all would be held out
         return reading
-    is_same = _labels(usual) == _labels(list_layout(root, layout, exclude))
-    return replace(reading, params=params) if is_same else reading
+    return short if _labels(usual) == _labels(find_images(reading.recipe)[0]) else reading
 
 
 def is_unlabelled_test(path: str) -> bool:
@@ -114,8 +111,8 @@ def _is_test_folder(folder: str) -> bool:
     return "test" in parts_in(folder)
 
 
-def _labels(listing: Listing) -> dict[Path, str]:
-    return {image.path: image.label for image in listing.images}
+def _labels(found: FoundImages) -> dict[str, str]:
+    return {path: class_name(fields) for path, fields in found.images.items()}
 
 
 def _layouts(levels: Sequence[Level], paths: Sequence[str]) -> Iterator[tuple[str, float]]:
@@ -163,7 +160,7 @@ def _widened(reading: Reading, tree: FileTree) -> Reading:
     """The reading with `**` where that adds images of the same classes, because some lie a level deeper."""
     if reading.images == len(tree.images):
         return reading
-    *folders, name = reading.params["layout"][0].split("/")
+    *folders, name = reading.layout[0].split("/")
     texts = ["/".join([*folders[:i], "**", *folders[i:], name]) for i in range(1, len(folders) + 1)]
     if folders[-1:] == ["{class}"] and not any("{" in folder for folder in folders[:-1] if folder != "{owner}"):
         texts.append(f"{{owner}}/**/{{class}}/{name}")
@@ -175,7 +172,7 @@ def _widened(reading: Reading, tree: FileTree) -> Reading:
 
 def _at_any_depth(reading: Reading, tree: FileTree) -> Iterator[Reading]:
     """Within the parts of a split, only some classes may have a folder above them: `apple/gala` beside `banana`."""
-    before, unused, name = reading.params["layout"][0].rpartition("/*/{class}/")
+    before, unused, name = reading.layout[0].rpartition("/*/{class}/")
     if unused and "{split}" in before and "/" not in name:
         wider = reading_of(tree, [f"{before}/**/{{class}}/{name}"])
         if reading.images < (1 - LOST) * wider.images:

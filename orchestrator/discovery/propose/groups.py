@@ -5,15 +5,22 @@ import posixpath
 import re
 from collections import Counter
 from collections.abc import Iterator, Sequence
-from pathlib import Path
+from dataclasses import replace
 
 from quorate.orchestrator.discovery.options import Option
-from quorate.orchestrator.discovery.propose.fields import UNIQUE, below
+from quorate.orchestrator.discovery.propose.fields import UNIQUE, ColumnField
+from quorate.orchestrator.discovery.propose.files import Files
 from quorate.orchestrator.discovery.propose.levels import VERSIONS
-from quorate.orchestrator.discovery.propose.side_tables import joined_columns, lists_other_files, sample
+from quorate.orchestrator.discovery.propose.other_files import tables_of_other_files
+from quorate.orchestrator.discovery.propose.sheets import sample
+from quorate.orchestrator.discovery.reading import Reading
+from quorate.workers.data.findings import Finding
 from quorate.workers.data.images import Images
-from quorate.workers.data.reading.group_rules import NamePattern, TableRule, joined
+from quorate.workers.data.reading.cells import id_key
+from quorate.workers.data.reading.group_rules import NamePattern, joined
+from quorate.workers.data.reading.join import key_of
 from quorate.workers.data.reading.name_words import stem, words
+from quorate.workers.data.reading.tables import is_group_name
 
 SUBJECT = re.compile(r"(patient|pat|pt|case|subject|subj|sub|video|vid|clip|slide|specimen|lesion)( id)? \d+")
 """The key of a group that says what it is."""
@@ -37,34 +44,55 @@ LARGE, IN_LARGE = 0.4, 0.2
 """A group is large if it has this share of a class. At most this share of all images may be in large groups."""
 
 
-def named_rules(images: Images, root: Path, tables: Sequence[Path] = (), encoding: str | None = None) -> list[object]:
-    """The value of the parameter `groups`; empty if most images have a group already."""
-    if _are_tied(groups := images.groups):
-        return []
-    paths, rules = [os.fspath(path).replace(os.sep, "/") for path in images.paths], list[object]()
-    columns = [found for file in tables for found in joined_columns(file, root, paths, encoding, only_named=True)]
-    for rule, keys in (*sorted(columns, key=lambda found: _count(found[1])), *_in_names(paths)):
-        wider = joined(groups, keys)
-        is_new = _count(wider) < (_count(groups) or len(paths))
-        if is_new and can_be_split(images, wider) and not (isinstance(rule, str) and _are_tied(groups)):
-            groups = wider
-            rules.append(rule.model_dump(mode="json", exclude_none=True) if isinstance(rule, TableRule) else rule)
+def with_named_groups(reading: Reading, images: Images, files: Files) -> Reading:
+    """The reading with the groups that side tables and names give its images, unless most have a group already."""
+    if _are_tied(images.groups):
+        return reading
+    columns = [own for own in files.columns if _names_groups(own) and own.table != reading.recipe.file]
+    for column in sorted(columns, key=lambda own: _count(own.values)):
+        ids = ["" if place is None else id_key(column.values[place]) for place in files.places(images.paths)]
+        named = [key_of(path.name) for path, own in zip(images.paths, ids, strict=True) if own]
+        if not (wider := _widened(images, ids)) or _fits_by_chance(column, named):
+            continue
+        if tables_of_other_files([column], files):
+            text = f"{column.source.table} has groups for other files with the same names"
+            fix = f"if these images are versions of them, add {Option(roles={'group': (str(column.source),)})}"
+            reading = reading.with_findings(Finding("other files", text, fix))
+            continue
+        recipe = reading.recipe.with_role("group", *reading.recipe.roles.get("group", ()), column.source)
+        reading, images = replace(reading, recipe=files.joined.with_tables(recipe)), wider
+    return reading.with_recipe(groups=tuple(named_rules(images)))
+
+
+def named_rules(images: Images) -> list[str]:
+    """Patterns for the groups that the paths name; none if most images have a group already."""
+    paths = [os.fspath(path).replace(os.sep, "/") for path in images.paths]
+    rules = []
+    for rule, keys in () if _are_tied(images.groups) else _in_names(paths):
+        if not _are_tied(images.groups) and (wider := _widened(images, keys)):
+            images = wider
+            rules.append(rule)
     return rules
 
 
-def preselected_rules(
-    images: Images, root: Path, tables: Sequence[Path], encoding: str | None
-) -> tuple[list[object], list[str]]:
-    """As `named_rules`, without the tables of other images, and with a warning for each of these."""
-    rules = named_rules(images, root, tables, encoding)
-    for rule in (TableRule.model_validate(own) for own in rules if isinstance(own, dict)):
-        if lists_other_files(rule, root, images.paths):
-            others = [file for file in tables if below(file, root) != rule.table]
-            rules, warnings = preselected_rules(images, root, others, encoding)
-            option = Option(roles={"group": (f"{rule.table}:{rule.column}",)})
-            cure = f"if these images are versions of them, add {option}"
-            return rules, [f"warning: {rule.table} has groups for other files with the same names; {cure}", *warnings]
-    return rules, []
+def _names_groups(column: ColumnField) -> bool:
+    """Whether a column is called like `patient`, and its rows name images."""
+    return is_group_name(column.title) and column.join.matches in (None, "name") and bool(column.join.key)
+
+
+def _fits_by_chance(column: ColumnField, names: Sequence[str]) -> bool:
+    """Whether a table names some images only by numbers. Any column of numbers fits `1.png`."""
+    if column.family:
+        sheet = column.family.members[0][0].whole
+        return sheet.values(sheet.path)[0].isdecimal()
+    return "".join(names).replace(" ", "").isdecimal()
+
+
+def _widened(images: Images, keys: Sequence[str]) -> Images | None:
+    """The images with these groups too; None if that ties no further images, or too many for a split."""
+    wider = joined(images.groups, keys)
+    is_new = _count(wider) < (_count(images.groups) or len(images))
+    return replace(images, groups=wider) if is_new and can_be_split(images, wider) else None
 
 
 def _in_names(paths: Sequence[str]) -> Iterator[tuple[str, Sequence[str]]]:

@@ -8,9 +8,12 @@ from pathlib import Path
 from quorate.orchestrator.discovery.propose.columns import CAPTION_NAMES, ROLE_NAMES, label_rank
 from quorate.orchestrator.discovery.reading import COLUMN_OF, Choices, Reading
 from quorate.schemas.errors import ConfigError, DataError
+from quorate.schemas.experiment import Data
 from quorate.schemas.validation_errors import suggestion
+from quorate.workers.data.findings import note
 from quorate.workers.data.reading.file_tree import FileTree
-from quorate.workers.data.reading.table_columns import is_group_name, plain
+from quorate.workers.data.reading.recipe import Recipe
+from quorate.workers.data.reading.tables import is_group_name, plain
 from quorate.workers.datasets.huggingface import HuggingFace
 
 PACKED = re.compile(r".*\.(parquet|arrow)")
@@ -45,8 +48,9 @@ def huggingface_reading(tree: FileTree, choices: Choices, cache: Path) -> Readin
     columns |= {"image" if role == "path" else role: name for role, name in chosen.items()}
     params = {"folder": tree.root, "split": None} | {role: name for role, name in columns.items() if name}
     unused = [name for name in others if name not in columns.values()]
-    notes = (f"columns that were not used: {', '.join(unused)} (--role ROLE=NAME gives them a role)",) if unused else ()
-    return Reading("huggingface", params, (), len(tree.images), notes=notes)
+    reading = Reading(Recipe(root=tree.root), len(tree.images), huggingface=Data(name="huggingface", params=params))
+    text = f"columns that were not used: {', '.join(unused)} (--role ROLE=NAME gives them a role)"
+    return reading.with_findings(note("ignored columns", text)) if unused else reading
 
 
 def _columns_of(roles: Mapping[str, Sequence[str]], types: Mapping[str, str]) -> dict[str, str | None]:

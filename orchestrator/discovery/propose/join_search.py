@@ -1,4 +1,4 @@
-"""Finds how a table or a list can be joined to the images. The result is only offered, never preselected."""
+"""Finds how a table or a list can be joined to the images."""
 
 import re
 from collections import Counter
@@ -12,13 +12,12 @@ from typing import Literal, NamedTuple
 from quorate.infra.formats import json_tables
 from quorate.infra.formats.tables import ALL_SEPARATORS, SEPARATORS, open_table
 from quorate.orchestrator.discovery.propose.fields import Field
-from quorate.orchestrator.discovery.propose.sheets import Sheet, lists_folders, shape
-from quorate.orchestrator.discovery.propose.side_tables import sample
+from quorate.orchestrator.discovery.propose.sheets import Sheet, lists_folders, sample, shape
 from quorate.schemas.errors import DataError
 from quorate.workers.data.reading.image_index import ImageIndex, shared_folders
-from quorate.workers.data.reading.joined_tables import Join, key_of, numbered
+from quorate.workers.data.reading.join import key_of
 from quorate.workers.data.reading.name_words import stem
-from quorate.workers.data.reading.table_columns import plain
+from quorate.workers.data.reading.tables import Join, numbered, plain
 
 MOST_KEYS = 12
 """The first columns of a table are tried as its key."""
@@ -44,7 +43,7 @@ class Target:
     @classmethod
     def of(cls, field: Field) -> "Target":
         """For a field whose values are known."""
-        return cls(field.written, sample(field.values), lambda: field.values)
+        return cls(str(field.source), sample(field.values), lambda: field.values)
 
     @cached_property
     def keys(self) -> set[str]:
@@ -76,6 +75,22 @@ class JoinSearch:
     def to_images(self, index: ImageIndex) -> Join | None:
         """The join by a column that names images."""
         return _best(found for sheet, column in self._columns() for found in self._by_name(sheet, column, index))
+
+    def to_names(self, names: Sequence[str]) -> Join | None:
+        """The join by one or two columns whose words spell some names of files: `12` and `left` for `12_Left.png`."""
+        sheet, keys = self._sheets[0], set(map(key_of, names))
+        known = {word for key in keys for word in key.split()}
+        cells = {i: sheet.values(i) for i in range(len(sheet.header)) if not sheet.has_measurements(i)}
+        columns = [i for i, own in cells.items() if own[0] and known & set(key_of(" ".join(sample(own))).split())]
+        singles = [(i,) for i in columns if not cells[i][-1].isdecimal()]  # any column of numbers fits `1.png`
+        starts, ends = ({key.split(" ")[place] for key in keys} for place in (0, -1))
+        first = [i for i in columns if starts & {key_of(cell).split(" ")[0] for cell in set(cells[i])}]
+        last = [i for i in columns if ends & {key_of(cell).split(" ")[-1] for cell in set(cells[i])}]
+        for key in (*singles, *((i, j) for i in first[:MOST_KEYS] for j in last[:MOST_KEYS] if i != j)):
+            title, *rows = (key_of(" ".join(row)) for row in zip(*(cells[i] for i in key), strict=True))
+            if title not in keys and len(keys.intersection(rows)) >= SOME * len(keys):
+                return Join(key=tuple(cells[i][0] for i in key), matches="name", encoding=self._encoding)
+        return None
 
     def to_fields(self, targets: Sequence[Target], *, may_be_part: bool) -> Join | None:
         """The join by a column with the values of a field. may_be_part: it may have only a few, as for the test."""

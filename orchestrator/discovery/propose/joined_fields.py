@@ -3,6 +3,7 @@
 import re
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
+from dataclasses import replace
 from functools import cached_property, partial
 from itertools import islice
 from pathlib import Path
@@ -10,19 +11,21 @@ from posixpath import basename, dirname
 
 from quorate.orchestrator.discovery.propose.fields import ColumnField, PathFields, below
 from quorate.orchestrator.discovery.propose.join_search import MOST_KEYS, JoinSearch, Target
-from quorate.orchestrator.discovery.propose.side_tables import sample
+from quorate.orchestrator.discovery.propose.sheets import sample
 from quorate.orchestrator.discovery.propose.table_patterns import split_patterns
 from quorate.orchestrator.discovery.reading import Choices
 from quorate.schemas.errors import DataError
 from quorate.workers.data.reading.field_values import FieldValues
+from quorate.workers.data.reading.fields import Column, parse_field
 from quorate.workers.data.reading.file_tree import FileTree
 from quorate.workers.data.reading.image_index import ImageIndex
-from quorate.workers.data.reading.joined_tables import Join, key_of
+from quorate.workers.data.reading.join import key_of
 from quorate.workers.data.reading.layouts import matching_files
 from quorate.workers.data.reading.part_names import part_named, parts_of, parts_within
 from quorate.workers.data.reading.path_fields import PathValues
 from quorate.workers.data.reading.path_patterns import Exclusions
-from quorate.workers.data.reading.table_columns import column_indices, plain
+from quorate.workers.data.reading.recipe import Recipe, needed_tables
+from quorate.workers.data.reading.tables import Join, column_indices, plain
 
 FIRST_TABLES = 6
 """The tables of a pattern that show how all are joined."""
@@ -43,13 +46,13 @@ class JoinedFields:
     def __init__(self, tree: FileTree, paths: PathFields, known: Sequence[ColumnField], choices: Choices) -> None:
         self._tree, self._paths = tree, paths
         self._search = partial(JoinSearch, encoding=choices.encoding, key=choices.columns.get("path"))
-        self._index = ImageIndex(tree.root, {path: {} for path in tree.images})
+        self._index = ImageIndex(tree.root, {path: {} for path in tree.images}, any_extension=True)
         self.problems: list[DataError] = []
         self._known = list(known)
         self._exclusions = Exclusions(choices.exclude)
         joins = {below(field.table, tree.root): field.join for field in known}
         self.joins = {table: self._without_excluded(table, join) for table, join in joins.items()}
-        self.values = FieldValues(self._index, self.joins)
+        self.values = FieldValues(ImageIndex(tree.root, self._index.images), self.joins)
 
     def fields(self, files: Sequence[Path]) -> list[ColumnField]:
         """The fields of those of the files that can be joined, and of all tables that give a split together."""
@@ -58,7 +61,7 @@ class JoinedFields:
             with suppress(DataError):
                 searches[below(file, self._tree.root)] = self._search(file)
         for table, search in searches.items():
-            found += self._of_table(table, search.to_images(self._index))
+            found += self._of_table(table, search.to_images(self._index) or search.to_names(sample(self._tree.images)))
         for _ in range(2):  # a table may refer to another one
             for table, search in searches.items():
                 if table not in self.joins:
@@ -74,6 +77,12 @@ class JoinedFields:
                 raise DataError(f"{pattern} names none of the images", hint=f"one of them is {self._tree.images[0]}")
             self.joins[pattern] = self._without_excluded(pattern, join)
         return [self._field(pattern, ""), *self._columns(pattern)]
+
+    def with_tables(self, recipe: Recipe) -> Recipe:
+        """The recipe with the tables that its fields need, and with the root if it needs that."""
+        names = [column.table for column in recipe.columns if column.table not in recipe.tables]
+        recipe = replace(recipe, tables={**recipe.tables, **needed_tables(names, self.joins)})
+        return replace(recipe, root=self._tree.root) if recipe.file and recipe.needs_root else recipe
 
     def _without_excluded(self, pattern: str, join: Join) -> Join:
         """The join without the tables that are excluded. If all are, the user has named them on purpose."""
@@ -114,7 +123,7 @@ class JoinedFields:
         targets = [own for own in self._in_paths if 2 * sum(map(str.isdecimal, own.some)) > len(own.some)]
         found = {}
         for target in targets:
-            values = self.values.of(target.name) if places else ()
+            values = self.values.of(parse_field(target.name, ())) if places else ()
             keys = {key_of(values[i]) for i in places} or target.keys
             found[target.name] = set(filter(str.isdecimal, keys))
         return found
@@ -161,8 +170,5 @@ class JoinedFields:
         return [self._field(table, title) for place, title in enumerate(header) if place not in keys]
 
     def _field(self, table: str, column: str) -> ColumnField:
-        written = f"{table}:{column}" if column else table
-        values = self.values.of(written)
-        return ColumnField(
-            column or table, values, written, column or table, self._tree.root / table, column, self.joins[table]
-        )
+        source, name = Column(table, column), column or table
+        return ColumnField(name, self.values.of(source), source, name, self._tree.root / table, self.joins[table])

@@ -8,7 +8,7 @@ from pathlib import Path
 from quorate.orchestrator.discovery.propose.columns import divide_alike
 from quorate.orchestrator.discovery.propose.fields import MOST, ColumnField, Field
 from quorate.orchestrator.discovery.propose.tables import NOT_LABELS, Family
-from quorate.workers.data.reading.field_values import are_marks
+from quorate.workers.data.reading.cells import are_marks
 from quorate.workers.data.reading.layouts import matching_files
 from quorate.workers.data.reading.part_names import parts_within
 from quorate.workers.data.reading.path_patterns import has_fields

@@ -10,8 +10,7 @@ from pathlib import Path
 from quorate.orchestrator.discovery.options import Answer
 from quorate.orchestrator.discovery.propose.fields import ColumnField, Field
 from quorate.orchestrator.discovery.propose.files import Files
-from quorate.orchestrator.discovery.propose.sheets import Sheet
-from quorate.orchestrator.discovery.propose.side_tables import sample
+from quorate.orchestrator.discovery.propose.sheets import Sheet, sample
 from quorate.orchestrator.discovery.twins import are_same
 from quorate.workers.data.reading.table_paths import TablePaths
 

@@ -1,18 +1,14 @@
-"""Gives fields the roles that the user has chosen. The roles that the user has not named stay as preselected.
+"""Gives fields the roles that the user has chosen. The roles that the user has not named stay as preselected."""
 
-Columns of the table that is read go into `columns`. Groups go into `groups` if a rule can express them. All other
-fields go into the parameter `roles`.
-"""
-
-from collections import Counter
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections import Counter, defaultdict
+from collections.abc import Collection, Iterator, Sequence
 from dataclasses import replace
+from functools import cached_property
 from pathlib import Path
-from typing import Any
 
 from quorate.orchestrator.discovery.options import Option
 from quorate.orchestrator.discovery.propose.chosen_fields import Chosen, ChosenFields
-from quorate.orchestrator.discovery.propose.columns import Columns, divide_alike
+from quorate.orchestrator.discovery.propose.columns import Columns, are_flags, divide_alike
 from quorate.orchestrator.discovery.propose.fields import PathField
 from quorate.orchestrator.discovery.propose.files import Files
 from quorate.orchestrator.discovery.propose.folders import SMALL_SHARE, is_unlabelled_test, reading_of
@@ -30,15 +26,12 @@ from quorate.orchestrator.discovery.propose.tables import Family
 from quorate.orchestrator.discovery.reading import COLUMN_OF, Reading
 from quorate.orchestrator.formatting import listed
 from quorate.schemas.errors import DataError
-from quorate.workers.data.reading.field_roles import SELECTIONS
-from quorate.workers.data.reading.image_texts import FLAGS
+from quorate.workers.data.findings import Finding
+from quorate.workers.data.reading.fields import Source
 from quorate.workers.data.reading.layouts import match_layout
-from quorate.workers.data.reading.part_names import part_named
-from quorate.workers.data.reading.table_columns import TARGETS
+from quorate.workers.data.reading.path_fields import Place
+from quorate.workers.data.reading.path_patterns import placeholders_in
 from quorate.workers.data.train_test_split import PARTS
-
-TABLE_KEYS = ("file", "skip_tables", "folder_columns", "header", "complete_split", "encoding")
-"""The parameters that say how a table is opened."""
 
 
 class Roles:
@@ -55,49 +48,62 @@ class Roles:
         self._given = {*given, *(["domain"] if "owner" in given else [])}  # else the old owners remain as domains
         self._not_in_paths = self._given if has_owners else self._given | {"owner"}
 
-    @property
+    @cached_property
     def table_of_classes(self) -> Family | None:
-        """The table that has the chosen classes, if the data set `csv` can read them as its labels."""
-        return next(map(self._family_of, self._chosen.of("class")), None)
+        """The table that has the chosen classes, if it can be the main table."""
+        chosen = self._chosen.of("class")
+        columns = chosen[0].columns if len(chosen) == 1 else []
+        family = columns[0].family if columns and len(columns) == len(chosen[0].fields) else None
+        if not family or family.has_labels_with_spaces or any(field.table != family.file for field in columns):
+            return None
+        if len(columns) == 1:
+            return None if family.lacks_somewhere(columns[0].title) else family
+        titles, sheets = {field.title for field in columns}, [own.whole for own, _ in family.members]
+        cells = [sheet.values(i) for sheet in sheets for i, title in enumerate(sheet.header) if title in titles]
+        return family if cells and all(map(are_flags, cells)) else None
 
     def of_table(self, family: Family) -> Reading:
         """The reading in which a table gives the classes."""
         reading = self._table_reading(family)
-        if layout := reading.params.get("layout"):
+        if layout := reading.layout:
             cleared = self._not_in_paths | set(self._taken(layout))
             if not reading.are_domains_owners:
-                layout, cleared = [text.replace("{owner}", "{domain}") for text in layout], cleared - {"domain"}
-            if "{split}" in str(reading.params["file"]):
-                cleared -= {"split"}  # it still tells which images a table means
-            reading = reading.changed({"layout": [without_roles(text, cleared) for text in layout]})
-        return self._with_other_fields(reading, family)
+                layout, cleared = tuple(text.replace("{owner}", "{domain}") for text in layout), cleared - {"domain"}
+            cleared -= {"split"} & placeholders_in(str(reading.recipe.file))  # it tells which images a table means
+            reading = reading.with_recipe(layout=tuple(without_roles(text, cleared) for text in layout))
+        return self._with_fields(reading, [own for own in self._chosen.all if own.role != "class"], family)
 
     def of_folders(self, layout: Sequence[str], family: Family | None) -> Reading:
         """The reading in which other fields give the classes. layout, family: the preselected ones, for other roles."""
-        family = family if family and (self._files.is_table or self._left_to(family)) else None
-        chosen = (self._family_of(own) for own in self._chosen.all if own.role != "group")
-        family = next(filter(None, chosen), None) or (family if len(self._chosen.of("class")) < 2 else None)
-        family = None if family and family.has_labels_with_spaces else family
         cleared = self._not_in_paths | set(self._taken(layout))
         preselected = [without_roles(text, cleared) for text in layout]
-        tree, layout = self._files.tree, self._layout(preselected, cleared)
-        reading = reading_of(tree, layout).changed({}, *_changes(preselected, layout))
-        if classes := self._chosen.values("class"):
-            labels = {path: name for path, name in zip(tree.images, classes, strict=True) if name}
-            reading = self._with_classes(reading, layout, labels)
-        return self._with_other_fields(self._within_table(reading, family) if family else reading, family)
+        layout = self._layout(preselected, cleared)
+        reading = reading_of(self._files.tree, layout).with_findings(*_changes(preselected, layout))
+        if self._labels:
+            reading = self._with_classes(reading)
+        is_needed = family and (self._files.is_table or self._left_to(family)) and len(self._chosen.of("class")) < 2
+        if family and is_needed and not family.has_labels_with_spaces:
+            return self._with_fields(self._within_table(reading, family), self._chosen.all, family)
+        return self._with_fields(reading, self._chosen.all, None)
 
-    def _with_classes(self, reading: Reading, layout: Sequence[str], labels: Mapping[str, str]) -> Reading:
+    @cached_property
+    def _labels(self) -> dict[str, str]:
+        """The chosen class of each image that has one."""
+        pairs = zip(self._files.tree.images, self._chosen.values("class"), strict=False)
+        return {path: name for path, name in pairs if name}
+
+    def _with_classes(self, reading: Reading) -> Reading:
         """A reading of folders with the chosen class of each path, and with a warning if it misses whole classes."""
+        layout, labels = reading.layout, self._labels
         read = match_layout(self._files.tree, layout)
         counts = Counter(name for path, name in labels.items() if path in read)
         reading = replace(reading, classes=counts, dropped=[path for path in reading.dropped if path in labels])
         if self._files.choices.layout:
             return reading
         if len({read[path].get("owner") for path in labels if path in read}) < 2:
-            layout = [without_roles(text, ["owner"]) for text in layout]
+            layout = tuple(without_roles(text, ["owner"]) for text in layout)
         unread = Counter(labels[path] for path in reading.dropped if labels[path] not in counts)
-        return reading.changed({"layout": layout}, *_lost_classes(unread, layout[0]))
+        return reading.with_recipe(layout=layout).with_findings(*_lost_classes(unread, layout[0]))
 
     def _left_to(self, family: Family) -> list[str]:
         """The preselected roles of some tables that the user has not given to other fields, apart from the class."""
@@ -108,47 +114,28 @@ class Roles:
     def _within_table(self, reading: Reading, family: Family) -> Reading:
         """A reading of folders, limited to the rows of a table that gives other roles than the class."""
         of_table = self._table_reading(family)
-        columns = {role: name for role, name in of_table.params.get("columns", {}).items() if role not in TARGETS}
-        kept = {key: of_table.params[key] for key in TABLE_KEYS if key in of_table.params}
-        params = {**kept, **reading.params, "columns": {**columns, "label": None}}
-        is_chosen = self._files.is_table or any(self._is_in(family, own) for own in self._chosen.all)
-        if of_table.images < reading.classes.total() and not (is_chosen or self._files.choices.columns):
+        if of_table.images < reading.classes.total() and not (self._files.is_table or self._files.choices.columns):
             roles = self._left_to(family)
-            cure = f"{Option(roles=dict.fromkeys(roles, ()))} reads them, but drops the table's {' and '.join(roles)}"
-            reading = reading.changed({}, f"warning: some images have a class but no row, and are left out ({cure})")
-        return replace(reading, name="csv", params=params, are_domains_owners=of_table.are_domains_owners)
-
-    def _family_of(self, chosen: Chosen) -> Family | None:
-        """The table whose `columns` can give this role, if there is one."""
-        columns, rivals = chosen.columns, self._chosen.of(chosen.role)
-        if len(rivals) > 1 or chosen.role in SELECTIONS or len(columns) < len(chosen.fields):
-            return None
-        if not (family := columns[0].family) or any(field.table != family.file for field in columns):
-            return None
-        if family.has_labels_with_spaces or (len(columns) == 1 and family.lacks_somewhere(columns[0].title)):
-            return None
-        values = {value for field in columns for value in field.counts}
-        if len(columns) > 1:
-            are_flags = all(value.lower() in FLAGS for value in values) and all(field.is_filled for field in columns)
-            return family if chosen.role == "class" and are_flags and columns[0].join.header else None
-        return (
-            None if chosen.role == "split" and not (all(map(part_named, values)) and columns[0].is_filled) else family
-        )
-
-    def _is_in(self, family: Family | None, chosen: Chosen) -> bool:
-        own = self._family_of(chosen)
-        return bool(own and family and own.file == family.file)
+            fix = f"{Option(roles=dict.fromkeys(roles, ()))} reads them, but drops the table's {' and '.join(roles)}"
+            warning = Finding("no row", "some images have a class but no row, and are left out", fix)
+            reading = reading.with_findings(warning)
+        recipe = replace(of_table.recipe, root=reading.recipe.root, layout=reading.layout)
+        return replace(reading, recipe=recipe, are_domains_owners=of_table.are_domains_owners)
 
     def _table_reading(self, family: Family) -> Reading:
-        names = {own.role: [f.column for f in own.columns] for own in self._chosen.all if self._is_in(family, own)}
-        columns = {COLUMN_OF[role]: next(iter(names.get(role, ())), None) for role in self._given - {"class"}}
-        chosen, classes = {**self._files.choices.columns, **columns}, names.get("class", [])
+        """The reading of a table, whose other columns are preselected anew around the chosen ones."""
+        names = defaultdict[str, list[str]](list)
+        for own in self._chosen.all:
+            for field in (field for field in own.columns if field.table == family.file):
+                names[own.role].append(field.column if field.join.header else field.column.removeprefix("column"))
+        columns = {COLUMN_OF[role]: next(iter(names[role]), None) for role in self._given - {"class"}}
+        chosen, classes = {**self._files.choices.columns, **columns}, names["class"] if self.table_of_classes else []
         members = [(Columns(own.whole, chosen, classes), fields) for own, fields in family.members]
         reading = self._files.tables.reading(family.file, members, family.skipped)
         file = without_roles(str(family.file), {"split"} if self._files.choices.roles.get("split") == () else ())
-        if "{owner}" in file and not self._keeps_owners(family):  # the field still tells whose images a table means
+        if "owner" in placeholders_in(file) and not self._keeps_owners(family):  # it tells whose images a table means
             file, reading = file.replace("{owner}", "{domain}"), replace(reading, are_domains_owners=False)
-        return reading.changed({"file": Path(file)})
+        return reading.with_recipe(file=Path(file))
 
     def _keeps_owners(self, family: Family) -> bool:
         """Whether the names of some tables remain the owners. They do not if such folders have another role now."""
@@ -165,10 +152,7 @@ class Roles:
             layout = [text.replace("{part}", "*") for text in layout]
         if not classes:
             return layout
-        labels = {
-            path: name for path, name in zip(files.tree.images, self._chosen.values("class"), strict=True) if name
-        }
-        paths = list(labels)
+        paths = list(self._labels)
         other = without_roles(commonest_layout(files.tree.root, paths), cleared)
         other = ANY_DEPTH if self._chosen.of("split", *PARTS) else other
         if any(own.columns for own in classes):
@@ -176,7 +160,7 @@ class Roles:
         if not self._chosen.of("split", *PARTS):
             paths = [path for path in paths if not is_unlabelled_test(path)]
         text = widened(layout[0], paths, 1 - SMALL_SHARE, other)
-        return with_all_classes(text, {path: labels[path] for path in paths})
+        return with_all_classes(text, {path: self._labels[path] for path in paths})
 
     def _taken(self, layout: Sequence[str]) -> Iterator[str]:
         """The roles of a layout whose values now have another role. Raises DataError if these are the classes."""
@@ -200,49 +184,48 @@ class Roles:
                 if own == values or (role in ("owner", "domain") and divide_alike(own, values)):
                     yield role
 
-    def _with_other_fields(self, reading: Reading, family: Family | None) -> Reading:
-        rules, others = list[Any](), list[Chosen]()
-        for own in (own for own in self._chosen.all if not self._is_in(family, own)):
-            if rule := self._group_rule(own):
-                rules.append(rule)
+    def _with_fields(self, reading: Reading, chosen: Sequence[Chosen], main: Family | None) -> Reading:
+        recipe, patterns, roles = reading.recipe, [], defaultdict[str, list[Source]](list)
+        for own in chosen:
+            if pattern := self._group_pattern(own):
+                patterns.append(pattern)
             else:
-                others.append(own)
-        root = {"root": self._files.tree.root} if others or any(isinstance(rule, dict) for rule in rules) else {}
-        rules += [rule.model_dump() for rule in self._chosen.neighbours]
-        return reading.changed({**root, **self._chosen.params(others), **({"groups": rules} if rules else {})})
+                roles[own.role].append(own.source(main.file if main else None))
+        for role, fields in roles.items():
+            recipe = recipe.with_role(role, *fields)
+        recipe = replace(recipe, groups=(*patterns, *self._chosen.neighbours))
+        return replace(reading, recipe=self._files.joined.with_tables(recipe))
 
-    def _group_rule(self, chosen: Chosen) -> str | dict[str, Any] | None:
-        """The rule of `groups` that says the same, if there is one. Users copy its pattern to `predict --per`."""
-        is_by_folder = any("/" in own.written and not own.columns for own in self._chosen.of("group"))
-        if chosen.role != "group" or is_by_folder:
+    def _group_pattern(self, chosen: Chosen) -> str | None:
+        """The pattern for a group in parts of names. Unlike the field, it also ties `7.jpg` to `7_flipped.jpg`."""
+        places = (field.source for own in self._chosen.of("group") for field in own.fields)
+        if chosen.role != "group" or chosen.columns or any(isinstance(own, Place) and own.below for own in places):
             return None
-        if chosen.columns:
-            rule = chosen.columns[0].rule if len(chosen.fields) == 1 else None
-            return rule.model_dump(mode="json", exclude_none=True) if rule else None
         fields = [field for field in chosen.fields if isinstance(field, PathField)]
         depths = self._files.paths.depths
         has_deeper = any(path.count("/") > depths[0] for path in self._files.tree.images)
         if (len(fields) == 1 and fields[0].level) or (has_deeper and any(field.level > 0 for field in fields)):
-            return None  # a rule counts from the file, so it would miss the folder in deeper paths
+            return None  # a pattern counts from the file, so it would miss the folder in deeper paths
         return group_pattern(fields, depths)
 
 
-def _lost_classes(unread: Counter[str], layout: str) -> Iterator[str]:
+def _lost_classes(unread: Counter[str], layout: str) -> Iterator[Finding]:
     """A warning with the options that read all images, and that keep the owners of the layout."""
     if lost := sorted(name for name, count in unread.items() if count >= FEWEST_IMAGES):
-        owners = field_in(layout, "owner") if "{owner" in layout else ""
+        owners = field_in(layout, "owner") if "owner" in placeholders_in(layout) else ""
         option = Option(layout=(ANY_DEPTH,), roles={"owner": (owners,)} if owners else {})
-        dropped = [role for role in ("group", "split") if f"{{{role}" in layout]
+        dropped = sorted(placeholders_in(layout) & {"group", "split"})
         cost = f", and name the {' and the '.join(dropped)} with --role" if dropped else ""
-        yield f"warning: no image is read for {listed(lost)} (if these are classes too, add {option}{cost})"
+        fix = f"if these are classes too, add {option}{cost}"
+        yield Finding("lost classes", f"no image is read for {listed(lost)}", fix)
 
 
-def _changes(before: Sequence[str], after: Sequence[str]) -> Iterator[str]:
+def _changes(before: Sequence[str], after: Sequence[str]) -> Iterator[Finding]:
     """Warnings on what a layout has gained and lost, so that it finds the chosen classes."""
     if added := [text for text in after[1:] if text not in before]:
         cure = "if these are illustrations or masks, leave them out with --exclude"
-        yield f"warning: the images {listed(added)} lie at another depth, but are read too ({cure})"
+        yield Finding("other depth", f"the images {listed(added)} lie at another depth, but are read too", cure)
     for role in ("owner", "group"):
-        if f"{{{role}" in before[0] and f"{{{role}" not in after[0]:
-            cure = f"to keep them, add --role {role}=FIELD"
-            yield f"warning: the {role}s of the layout {before[0]} are dropped, because it misses some images ({cure})"
+        if role in placeholders_in(before[0]) - placeholders_in(after[0]):
+            text = f"the {role}s of the layout {before[0]} are dropped, because it misses some images"
+            yield Finding("lost role", text, f"to keep them, add --role {role}=FIELD")

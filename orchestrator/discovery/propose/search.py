@@ -21,19 +21,20 @@ from quorate.orchestrator.discovery.propose.layout_roles import commonest_layout
 from quorate.orchestrator.discovery.propose.levels import Level
 from quorate.orchestrator.discovery.propose.masks import masks_among
 from quorate.orchestrator.discovery.propose.other_files import with_caveats
-from quorate.orchestrator.discovery.propose.renames import with_renames
+from quorate.orchestrator.discovery.propose.renames import rename_patterns
 from quorate.orchestrator.discovery.propose.roles import Roles
 from quorate.orchestrator.discovery.propose.split_lists import with_lists
 from quorate.orchestrator.discovery.reading import Choices, Reading
 from quorate.orchestrator.discovery.show.field_list import class_answers
 from quorate.schemas.errors import DataError
 from quorate.schemas.names import separator_variants
-from quorate.workers.data.reading.file_tree import FileTree, left_out
+from quorate.workers.data.findings import Finding, left_out, note
+from quorate.workers.data.reading.file_tree import FileTree
 from quorate.workers.data.reading.layouts import refuse_without_images
 from quorate.workers.data.reading.other_sources import other_source
 from quorate.workers.data.reading.part_names import part_named, parts_of
 from quorate.workers.data.reading.path_fields import FILE_NAME, Place
-from quorate.workers.data.reading.path_patterns import PathPattern, literal
+from quorate.workers.data.reading.path_patterns import PathPattern, literal, placeholders_in
 
 COVERAGE = 4.0
 """What it adds to the score of a reading to have as many images as the largest one."""
@@ -65,8 +66,11 @@ def readings_of(files: Files, cache: Path) -> list[Reading]:
     if found[0].question:
         raise found[0].question
     masks = f"taken for masks: {len(files.masked):,} files ({', '.join(files.masks[:MOST_OTHERS])})"
-    found = [_excluding(own, [*choices.exclude, *files.masks], [masks] if files.masks else []) for own in found]
-    finished = 2 if found[0].name == "csv" else 1  # the second may take the place of a broken table
+    found = [
+        _excluding(own, [*choices.exclude, *files.masks], [note("masks", masks)] if files.masks else [])
+        for own in found
+    ]
+    finished = 1 if found[0].is_folder else 2  # the second may take the place of a broken table
     return [_finished(reading, files) for reading in found[:finished]] + found[finished : 2 * MOST_OTHERS]
 
 
@@ -84,35 +88,29 @@ def _chosen(files: Files) -> Reading:
         if "class" not in files.choices.roles:
             raise
         best = None
-    roles = Roles(files, has_owners=best is None or "{owner" in str(best.params))
+    roles = Roles(files, has_owners=best is None or "owner" in best.recipe.placeholders)
     if table := roles.table_of_classes:
         return roles.of_table(table)
-    family = next((own for own in files.families if best and own.file == best.params.get("file")), None)
+    family = files.family_of(best.recipe) if best else None
     if family and "class" not in files.choices.roles:
         return roles.of_table(family)
-    if not (best and best.name == "folder"):
-        best = (
-            None
-            if files.choices.layout
-            else next(filterfalse(_has_parts_as_classes, _ranked(_by_folders(files.tree))), None)
-        )
-    layout = (
-        best.params["layout"]
-        if best
-        else files.choices.layout or [commonest_layout(files.tree.root, files.tree.images)]
-    )
-    reading = roles.of_folders(layout, family)
-    if best and "exclude" in best.params:  # folders of images without a label
-        unlabelled = set(masks_among(reading.dropped, best.params["exclude"]))
+    if not (best and best.is_folder):
+        by_folders = [] if files.choices.layout else _ranked(_by_folders(files.tree))
+        best = next(filterfalse(_has_parts_as_classes, by_folders), None)
+    if not best:
+        return roles.of_folders(files.choices.layout or [commonest_layout(files.tree.root, files.tree.images)], family)
+    reading = roles.of_folders(best.layout, family)
+    if best.recipe.exclude:  # folders of images without a label
+        unlabelled = set(masks_among(reading.dropped, best.recipe.exclude))
         reading = replace(reading, dropped=[path for path in reading.dropped if path not in unlabelled])
-        return reading.changed({"exclude": best.params["exclude"]}, *best.notes)
+        return reading.with_recipe(exclude=best.recipe.exclude).with_findings(*best.findings)
     return reading
 
 
-def _excluding(reading: Reading, patterns: list[str], notes: list[str]) -> Reading:
-    if not (patterns and "root" in reading.params):
+def _excluding(reading: Reading, patterns: list[str], findings: list[Finding]) -> Reading:
+    if not (patterns and reading.recipe.root):
         return reading
-    return reading.changed({"exclude": [*patterns, *reading.params.get("exclude", ())]}, *notes)
+    return reading.with_recipe(exclude=(*patterns, *reading.recipe.exclude)).with_findings(*findings)
 
 
 def _finished(reading: Reading, files: Files) -> Reading:
@@ -120,10 +118,11 @@ def _finished(reading: Reading, files: Files) -> Reading:
     choices = files.choices
     if not choices.names_split:
         reading = with_lists(reading, files.tree)
-    if reading.name == "folder" and not (choices.layout or choices.roles):
+    if reading.is_folder and not (choices.layout or choices.roles):
         reading = without_usual_layout(reading)
-    reading = _with_one_spelling(replace(reading, tables=files.side_tables))
-    return with_renames(reading, choices.classes)
+    reading, patterns = _with_one_spelling(reading), rename_patterns(choices.classes, reading.classes)
+    exact = {old: new for old, new in choices.classes.items() if old not in patterns}
+    return reading.with_recipe(classes={**reading.recipe.classes, **exact})
 
 
 def _by_folders(tree: FileTree, layout: Sequence[str] = ()) -> list[Reading]:
@@ -136,7 +135,7 @@ def _by_folders(tree: FileTree, layout: Sequence[str] = ()) -> list[Reading]:
     if unlabelled and len(unlabelled) < len(tree.images):
         rest = replace(tree, images=sorted(set(tree.images) - set(unlabelled), key=lambda path: path.split("/")))
         if found := [reading for reading in _layouts(rest, layout) if len(reading.classes) > 1]:
-            return [reading.changed({"exclude": patterns}, *left_out(unlabelled, "no label")) for reading in found]
+            return [_excluding(reading, patterns, left_out(unlabelled, "no label")) for reading in found]
     return _layouts(tree, layout)
 
 
@@ -159,7 +158,7 @@ def _in_folder(files: Files) -> list[Reading]:
     """The readings of a folder, the best first. Raises DataError if there is none."""
     tree, choices, tables = files.tree, files.choices, files.tables
     refuse_without_images(tree)
-    if any("{class" in text for text in choices.layout):
+    if "class" in placeholders_in(*choices.layout):
         return _by_folders(tree, choices.layout)
     found = [tables.reading(*family) for family in files.families]
     found += [] if choices.columns or choices.layout else filterfalse(_has_parts_as_classes, _by_folders(tree))
@@ -168,9 +167,10 @@ def _in_folder(files: Files) -> list[Reading]:
     if not found:
         raise _without_classes(files)
     best, *others = _ranked(found)
-    best = _at_all_depths(best, tree) if best.name == "folder" and len(best.dropped) > best.images else best
-    best = best.changed({}, *(f"a table is not used: {problem}" for problem in tables.problems[:MOST_OTHERS]))
-    return [best, *(r for r in others if r.name == "csv" or r.score >= best.score - NEAR or _is_usual(r, tree))]
+    best = _at_all_depths(best, tree) if best.is_folder and len(best.dropped) > best.images else best
+    notes = [note("broken table", f"a table is not used: {problem}") for problem in tables.problems[:MOST_OTHERS]]
+    best = best.with_findings(*notes)
+    return [best, *(r for r in others if r.recipe.file or r.score >= best.score - NEAR or _is_usual(r, tree))]
 
 
 def _has_parts_as_classes(reading: Reading) -> bool:
@@ -195,7 +195,7 @@ def _ranked(readings: Sequence[Reading]) -> list[Reading]:
 
 def _is_usual(reading: Reading, tree: FileTree) -> bool:
     """Whether the last folders of all images are the classes, as most users expect."""
-    return reading.option[-1].endswith("{class}/*") and reading.images == len(tree.images)
+    return reading.layout[-1].endswith("{class}/*") and reading.images == len(tree.images)
 
 
 def _without_classes(files: Files) -> DataError:
@@ -236,9 +236,9 @@ def _as_layout(field: Field) -> list[Answer]:
 def _with_one_spelling(reading: Reading) -> Reading:
     """The reading with the commonest spelling for classes such as `oak tree` and `Oak_Tree`."""
     names, notes = dict[str, str](), []
-    counts = reading.classes or reading.tags
+    counts = reading.classes
     for variants in separator_variants(counts):
         chosen = max(variants, key=counts.__getitem__)
         names |= {name: chosen for name in variants if name != chosen}
-        notes.append(f"{' and '.join(map(repr, variants))} are one class, {chosen!r}")
-    return reading.changed({"classes": names}, *notes) if names else reading
+        notes.append(note("renamed", f"{' and '.join(map(repr, variants))} are one class, {chosen!r}"))
+    return reading.with_recipe(classes=names).with_findings(*notes)

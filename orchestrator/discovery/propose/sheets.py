@@ -13,13 +13,16 @@ from quorate.schemas.errors import DataError
 from quorate.schemas.validation_errors import shorten, suggestion
 from quorate.workers.data.reading.image_index import ImageIndex
 from quorate.workers.data.reading.name_words import stem, words
-from quorate.workers.data.reading.table_columns import column_indices, plain
+from quorate.workers.data.reading.tables import column_indices, plain
 
 PATH_NAMES = (re.compile("path|file|image|img|photo|picture"), re.compile("name|id"))
 """Words in the name of the column with the images, the likeliest first."""
 
 SAMPLE = 200
 """Rows in which a column is tried as the one with the images."""
+
+SAMPLED_NAMES = 300
+"""Names with which a pattern or a join is tried."""
 
 MOST_TRIED = 2000
 """Rows in which an image is looked for, if the first rows name none."""
@@ -36,6 +39,7 @@ class Sheet:
 
     rival: another column that fits just as well, but names other images.
     folders: the columns that tell images with one name apart. The column `path` then has their whole paths.
+    has_other_extensions: some rows name an image as it was before a conversion, such as `7.dcm` for `7.png`.
     """
 
     file: Path
@@ -45,6 +49,7 @@ class Sheet:
     has_header: bool = True
     rival: int | None = None
     folders: tuple[str, ...] = ()
+    has_other_extensions: bool = False
 
     def values(self, column: int) -> list[str]:
         """The cells of a column."""
@@ -96,7 +101,10 @@ def read_sheet(file: Path, index: ImageIndex, encoding: str | None, path: str | 
     equals = (i for i in columns if i != best and scores[i] == scores[best])
     rival = next((i for i in equals if _images(sheet, i, index) != _images(sheet, best, index)), None)
     sheet = replace(sheet, path=best, rival=rival)
-    return _with_folders(sheet, index) if scores[best][0] and not lists_folders(sheet, index) else None
+    if not scores[best][0] or lists_folders(sheet, index):
+        return None
+    are_converted = (index.named(cell) and cell in index.converted for cell in sheet.values(best))
+    return _with_folders(replace(sheet, has_other_extensions=any(are_converted)), index)
 
 
 def lists_folders(sheet: Sheet, index: ImageIndex) -> bool:
@@ -143,13 +151,13 @@ def _with_late_top(file: Path, encoding: str | None, fit: Fit) -> Table:
 def _below_header(table: Table, index: ImageIndex) -> Table:
     """A header can seem to name an image, as `Cat` does beside `cat.jpg`. The rows name theirs in other columns."""
     rows = list(islice(table.rows(table.top), 2))
-    places = [{i for i, cell in enumerate(cells) if index.candidates(cell, {})} for _, cells in rows]
+    places = [{i for i, cell in enumerate(cells) if index.named(cell)} for _, cells in rows]
     return replace(table, top=rows[1][0]) if len(rows) == 2 and places[1] and places[0].isdisjoint(places[1]) else table
 
 
 def _is_like_a_row(cells: Sequence[str], row: Sequence[str], index: ImageIndex) -> bool:
     """Whether the cells name an image as the row does, and so are no header, although that image is missing."""
-    pairs = ((cell, name) for cell, name in zip(cells, row, strict=False) if index.candidates(name, {}))
+    pairs = ((cell, name) for cell, name in zip(cells, row, strict=False) if index.named(name))
     return any(stem(cell) != cell or shape(cell) == shape(name) for cell, name in pairs)
 
 
@@ -175,3 +183,8 @@ def _images(sheet: Sheet, column: int, index: ImageIndex) -> list[str]:
     """The image that each of some cells names; empty for none."""
     cells = sheet.values(column)[:: len(sheet.rows) // SAMPLE + 1]
     return [next(iter(index.named(cell)), "") if cell else "" for cell in cells]
+
+
+def sample(texts: Sequence[str]) -> Sequence[str]:
+    """Some of the texts, evenly spread."""
+    return texts[:: len(texts) // SAMPLED_NAMES + 1]

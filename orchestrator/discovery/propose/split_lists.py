@@ -2,7 +2,7 @@
 
 import re
 from collections import defaultdict
-from collections.abc import Collection, Sequence
+from collections.abc import Collection
 from pathlib import Path
 
 from quorate.infra.files import open_regular
@@ -11,12 +11,13 @@ from quorate.orchestrator.discovery.propose.tables import without_side_files
 from quorate.orchestrator.discovery.reading import Reading
 from quorate.orchestrator.formatting import listed
 from quorate.schemas.errors import DataError
-from quorate.workers.data.images import NO_DOMAIN, ListedImage
+from quorate.workers.data.findings import note
 from quorate.workers.data.reading.file_tree import FileTree
 from quorate.workers.data.reading.image_index import ImageIndex
-from quorate.workers.data.reading.layouts import Listing, match_layout, with_split_lists
 from quorate.workers.data.reading.part_names import PART_NAME, part_named
-from quorate.workers.data.reading.path_patterns import PathPattern, first_match, literal
+from quorate.workers.data.reading.path_patterns import PathPattern, literal
+from quorate.workers.data.reading.recipe import Recipe
+from quorate.workers.data.reading.rows import COVERED, ImageRows
 
 LIST_NAME = re.compile(rf"(.*/)?([^/]*[ _-])??({PART_NAME})([ _-]?(?:list|files|split)?\.(?:txt|lst|csv))", re.I)
 LOOSE_NAME = re.compile(rf"(.*[ _-])?(?i:{PART_NAME}(list|val)?)(?![a-z]).*")
@@ -27,20 +28,18 @@ CURE = "add --role split=PATTERN, with {split} in place of train or test"
 DEPTH, MOST_OPENED, MOST_NAMED = 6, 200, 12
 """How deep lists are looked for, how many text files are opened for that, and how many unused lists are named."""
 
-COVERED = 0.9
-"""Lists are used if they name at least this share of the images."""
-
 
 def with_lists(reading: Reading, tree: FileTree) -> Reading:
     """The reading with the split that lists with plain names give, or with notes on why they give none."""
-    if reading.name != "folder" or "{split" in str(reading.params["layout"]):
+    if not reading.is_folder or "split" in reading.recipe.placeholders:
         return reading
     notes = []
     for pattern in _patterns(tree):
-        if not (problem := _problem(pattern, reading, tree)):
-            return reading.changed({"split_lists": pattern})
-        notes.append(f"the split in {pattern} is not used: {problem}")
-    return reading.changed({}, *notes)
+        with_split = reading.with_recipe(split_lists=pattern)
+        if not (problem := _problem(with_split.recipe)):
+            return with_split
+        notes.append(note("unused lists", f"the split in {pattern} is not used: {problem}"))
+    return reading.with_findings(*notes)
 
 
 def unused_lists(tree: FileTree, used: Collection[Path]) -> list[str]:
@@ -49,23 +48,14 @@ def unused_lists(tree: FileTree, used: Collection[Path]) -> list[str]:
     return [f"not used as a split: {listed(lists, MOST_NAMED)} (to keep it, {CURE})"] if lists else []
 
 
-def _problem(pattern: str, reading: Reading, tree: FileTree) -> str:
-    """Why these lists give no split of nearly all images; empty if they do."""
-    images = [ListedImage(NO_DOMAIN, "", tree.root / path) for path in match_layout(tree, reading.params["layout"])]
+def _problem(recipe: Recipe) -> str:
+    """Why the lists of a recipe give no split of nearly all images; empty if they do."""
     try:
-        covered = len(with_split_lists(Listing(images), tree.root, pattern).images)
+        rows = ImageRows(recipe).all
     except DataError as e:
         return e.message
-    return "" if covered >= COVERED * len(images) else f"it lists only {covered:,} of {len(images):,} images"
-
-
-def _outside(patterns: Sequence[str], lists: Sequence[str]) -> list[str]:
-    """The lists that no pattern matches."""
-    try:
-        compiled = list(map(PathPattern, patterns))
-    except ValueError as e:
-        raise DataError(str(e)) from None
-    return [path for path in lists if first_match(compiled, path) is None]
+    covered = sum(row.split is not None for row in rows)
+    return "" if covered >= COVERED * len(rows) else f"it lists only {covered:,} of {len(rows):,} images"
 
 
 def _lists(tree: FileTree) -> list[str]:
@@ -99,6 +89,5 @@ def _patterns(tree: FileTree) -> list[str]:
             unclear.append(found[0])
             continue
         parts[f"{literal(folder)}{'*' + prefix[-1] if prefix else ''}{{split}}{ending}"].add(part_named(part))
-    return [
-        pattern for pattern, found in parts.items() if {"train"} < found and _outside([pattern], unclear) == unclear
-    ]
+    patterns = (pattern for pattern, found in parts.items() if {"train"} < found)
+    return [text for text in patterns if not any(PathPattern(text).match(path) for path in unclear)]

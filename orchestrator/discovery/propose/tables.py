@@ -3,24 +3,28 @@
 import re
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
+from dataclasses import replace
 from functools import cached_property
 from pathlib import Path
 from posixpath import basename, splitext
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
-from quorate.orchestrator.discovery.propose.columns import MOST_OPTIONS, ROLE_NAMES, Columns, divide_alike, label_rank
+from quorate.orchestrator.discovery.propose.columns import ROLE_NAMES, Columns, divide_alike
 from quorate.orchestrator.discovery.propose.levels import Level, layout_of, levels_of, role
-from quorate.orchestrator.discovery.propose.sheets import read_sheet, shape
+from quorate.orchestrator.discovery.propose.sheets import Sheet, read_sheet, shape
 from quorate.orchestrator.discovery.propose.table_patterns import table_patterns
 from quorate.orchestrator.discovery.propose.table_rows import Row, parts_in, rows_of
 from quorate.orchestrator.discovery.reading import Choices, Reading
 from quorate.schemas.errors import DataError
+from quorate.workers.data.reading.fields import MAIN, Column, Flags
 from quorate.workers.data.reading.file_tree import FileTree
 from quorate.workers.data.reading.image_index import ImageIndex
 from quorate.workers.data.reading.layouts import match_layout, matching_files
+from quorate.workers.data.reading.old_keys import ROLE_OF
 from quorate.workers.data.reading.part_names import part_named
 from quorate.workers.data.reading.path_patterns import Fields, PathPattern
-from quorate.workers.data.reading.table_columns import plain
+from quorate.workers.data.reading.recipe import Recipe
+from quorate.workers.data.reading.tables import Join, plain
 
 TABLE_NAME = re.compile(r".*\.(csv|tsv|txt|lst|xlsx?|xlsb|ods)", re.IGNORECASE)
 JOINED_NAME = re.compile(rf"{TABLE_NAME.pattern}|.*\.jsonl?", re.IGNORECASE)
@@ -39,7 +43,7 @@ FEW_NAMESAKES = 5
 
 
 class Family(NamedTuple):
-    """Tables that one set of parameters reads. file: their path or pattern. members: each with its path's fields.
+    """Tables that one recipe reads. file: their path or pattern. members: each with its path's fields.
 
     skipped: the files that the pattern matches too, but that have no labels or are excluded.
     """
@@ -52,6 +56,25 @@ class Family(NamedTuple):
     def flags(self) -> list[str]:
         """The columns with 0 or 1 for one class each. A table may lack some of them."""
         return list(dict.fromkeys(name for columns, _ in self.members for name in columns.flags))
+
+    def column(self, sheet: Sheet, place: int) -> str:
+        """What a recipe calls a column of one of the tables: its title, or its number if the titles differ."""
+        if not sheet.has_header:
+            return f"column{place + 1}"
+        title = sheet.header[place]
+        is_shared = all(plain(title) in map(plain, columns.whole.header) for columns, _ in self.members)
+        return title if is_shared or title in self.flags else str(place + 1)
+
+    def join(self, encoding: str | None) -> Join:
+        """How the rows of the tables name their images."""
+        sheets = [columns.whole for columns, _ in self.members]
+        return Join(
+            key=(*max(sheet.folders for sheet in sheets), self.column(sheets[0], sheets[0].path)),
+            header=sheets[0].has_header,
+            encoding=encoding,
+            skip_tables=tuple(self.skipped),
+            any_extension=any(sheet.has_other_extensions for sheet in sheets),
+        )
 
     def lacks_somewhere(self, flag: str) -> bool:
         """Whether this is one of these columns, and a table lacks it."""
@@ -82,10 +105,6 @@ class TableSearch:
             return self._shared_index()
         return ImageIndex(self.tree.root, match_layout(self.tree, self.choices.layout))
 
-    def readings(self) -> list[Reading]:
-        """A reading for each table in the tree, or for each set of tables that belong together."""
-        return [self.reading(*family) for family in self.families()]
-
     def families(self) -> list[Family]:
         """The tables in the tree that may have labels."""
         tables, found = self._open_all(), []
@@ -104,32 +123,30 @@ class TableSearch:
 
     def reading(self, file: Path, tables: Sequence[tuple[Columns, Fields]], skipped: Sequence[str] = ()) -> Reading:
         """The reading of some tables, each with the fields of its path. file: their path or pattern."""
-        tables = sorted(tables, key=lambda table: "labels" not in table[0].roles)  # a short one may show only one each
+        tables = sorted(tables, key=lambda table: not table[0].has_several_labels)  # a short one may show only one each
         first, fields = tables[0]
         rows = [row for columns, own in tables for row in rows_of(columns, own, self.index)]
-        known = {"owner" if name == "client" else name for name in first.roles}
         paths = [row.path for row in rows]
         levels = levels_of(self.tree.root, paths) if len({path.count("/") for path in paths}) == 1 else []
-        params = {
-            "file": file,
-            **self._where(rows, levels, known),
-            **_common_params([columns for columns, _ in tables]),
-        }
-        params |= {"skip_tables": list(skipped)} if skipped else {}
-        others = [*first.other_labels, *(i for i in first.candidates if not label_rank(first.sheet.header[i]))]
+        recipe = self._with_folders(self._recipe(Family(file, tables, skipped)), rows, levels)
+        tags = sum((columns.tags for columns, _ in tables), Counter[str]())
         return Reading(
-            name="csv",
-            params=params | ({"encoding": self.choices.encoding} if self.choices.encoding else {}),
-            option=(str(file),),
+            recipe=recipe,
             images=len(set(paths)) + sum(columns.unlabelled for columns, _ in tables),
-            classes=Counter(row.label for row in rows) if "label" in first.roles or "one_hot" in params else Counter(),
-            tags=sum((columns.tags for columns, _ in tables), Counter[str]()),
-            owners=tuple(sorted(set(first.sheet.values(first.roles["client"])))) if "client" in first.roles else (),
+            classes=Counter(row.label for row in rows) if "class" in recipe.roles else tags,
             score=_score(first, rows, levels, has_fields=bool(fields)),
             question=next((row.question(file) for row in rows if row.rival), None) or first.question(),
-            label_column=first.sheet.header[first.roles["label"]] if "label" in first.roles else "",
-            other_columns=[first.sheet.header[i] for i in others[:MOST_OPTIONS]],
         )
+
+    def _recipe(self, family: Family) -> Recipe:
+        first = family.members[0][0]
+        recipe = Recipe(family.file, tables={MAIN: family.join(self.choices.encoding)}, separator=first.separator)
+        for key, place in first.roles.items():
+            if key != "path":
+                recipe = recipe.with_role(ROLE_OF.get(key, key), Column(MAIN, family.column(first.sheet, place)))
+        if first.flags:
+            return recipe.with_role("labels" if first.has_several_labels else "class", Flags(tuple(family.flags)))
+        return recipe
 
     def _open_all(self) -> dict[str, Columns]:
         found, misses = {}, Counter[str]()
@@ -168,7 +185,7 @@ class TableSearch:
         return max(families, key=lambda family: len(family.members))
 
     def _like(self, first: Columns, path: str, tables: Mapping[str, Columns]) -> Columns | None:
-        """The columns of a table, if the parameters of the first can read it. It may be too short to show its roles."""
+        """The columns of a table, if the recipe of the first can read it. It may be too short to show its roles."""
         if path in tables and tables[path].is_like(first):
             return tables[path]
         other = self._opened.get(self.tree.root / path)
@@ -181,29 +198,18 @@ class TableSearch:
         is_unlabelled = len(set(columns.labels)) == 1 and "test" in parts_in(path)
         return None if is_unlabelled else columns
 
-    def _where(self, rows: Sequence[Row], levels: Sequence[Level], known: set[str]) -> dict[str, Any]:
-        """The parameters that find the images, with what folders add to the known roles. None if paths suffice."""
+    def _with_folders(self, recipe: Recipe, rows: Sequence[Row], levels: Sequence[Level]) -> Recipe:
+        """The recipe with a root if its rows need one, and with a layout if folders add to its roles."""
+        with_root = replace(recipe, root=self.tree.root, layout=self.choices.layout)
         if self.choices.layout:
-            return {"root": self.tree.root, "layout": list(self.choices.layout)}
+            return with_root
         free = {i: level for i, level in enumerate(levels) if level.pattern is None}
         roles = {i: role(level, None) for i, level in free.items() if not _has_classes(level, rows)}
-        layout = layout_of(levels, {i: name for i, name in roles.items() if name not in known})
+        layout = layout_of(levels, {i: name for i, name in roles.items() if name not in recipe.roles})
         is_exact = all(row.is_exact for row in rows)
         if PathPattern(layout).fields or (levels and not is_exact and not all(row.is_unique for row in rows)):
-            return {"root": self.tree.root, "layout": [layout]}
-        return {} if is_exact else {"root": self.tree.root}
-
-
-def _common_params(tables: Sequence[Columns]) -> dict[str, Any]:
-    """The parameters that read all these tables. Columns whose names differ are known by their numbers."""
-    own = [columns.params() for columns in tables]
-    params = tables[0].params(by_number=any(other.get("columns") != own[0].get("columns") for other in own))
-    if "label_columns" in params:
-        params["label_columns"] = list(dict.fromkeys(name for columns in tables for name in columns.flags))
-    params |= {key: value for other in own for key, value in other.items() if key == "folder_columns"}
-    if not all("one_hot" in other for other in own):
-        params.pop("one_hot", None)
-    return params
+            return replace(with_root, layout=(layout,))
+        return recipe if is_exact else with_root
 
 
 def tables_among(tree: FileTree, name: re.Pattern[str] = TABLE_NAME) -> list[str]:

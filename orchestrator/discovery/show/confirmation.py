@@ -6,11 +6,13 @@ from functools import cached_property
 from itertools import filterfalse
 from pathlib import Path
 
-from quorate.orchestrator.discovery.check.close_pairs import Pair, closest_pairs, pairs_warning
+from quorate.orchestrator.discovery.check.close_pairs import closest_pairs, pairs_warning
 from quorate.orchestrator.discovery.check.group_advice import group_advice
 from quorate.orchestrator.discovery.decision import Decision
 from quorate.orchestrator.discovery.show.field_list import Row, folders_of, list_of, rows_of
 from quorate.orchestrator.discovery.show.summary import reading_lines
+from quorate.schemas.alike_images import Pair
+from quorate.workers.data.reading.neighbours import NeighbourRule
 
 SAME_SHAPES, SEVERAL = 0.9995, 3
 """If so many pairs have this likeness, the terminal points to them."""
@@ -66,7 +68,7 @@ class Confirmation:
                 cure = "let Quorate make the split with --role split=" if self.trial.images.parts else "name groups"
                 yield f"{count} of the closest pairs on the page have the same shapes (if they are copies, {cure})"
             return
-        if any("neighbours" in rule for rule in self.trial.reading.params.get("groups", ())):
+        if any(isinstance(rule, NeighbourRule) for rule in self.trial.reading.recipe.groups):
             yield f"{warning} (a group may end within a burst; larger groups cut fewer of them)"
         else:
             yield f"{warning} ({group_advice(self.pairs[0].search.evidence, self.trial.images, self.files)})"

@@ -13,8 +13,7 @@ from quorate.orchestrator.discovery.options import Answer, Option, either
 from quorate.orchestrator.discovery.propose.columns import divide_alike
 from quorate.orchestrator.discovery.propose.fields import HASH, MOST, ColumnField, Field, PathFields, below
 from quorate.orchestrator.discovery.propose.files import Files
-from quorate.orchestrator.discovery.propose.sheets import shape
-from quorate.orchestrator.discovery.propose.side_tables import sample
+from quorate.orchestrator.discovery.propose.sheets import sample, shape
 from quorate.orchestrator.discovery.propose.table_rows import rival_folders
 from quorate.orchestrator.discovery.show.folder_list import folder_lines
 from quorate.orchestrator.formatting import counted, listed, plain
@@ -67,7 +66,7 @@ def rows_of(files: Files, trial: Trial | None = None) -> list[Row]:
     """A row for each field. trial: what was read, whose roles the rows then show. Raises DataError."""
     fields, tree = _without_illustrations(files, trial) if trial else files.fields, files.tree
     roles = _roles(fields, files, trial) if trial else [""] * len(fields)
-    flags = trial.reading.params.get("label_columns", ()) if trial else ()
+    flags = trial.reading.recipe.flags if trial else ()
     roles = ["class" if field.name in flags else role for field, role in zip(fields, roles, strict=True)]
     rows = [_row(field, role, tree.root) for field, role in zip(fields, roles, strict=True)]
     paths = [] if files.is_huggingface else [tree.root / path for path in sample(tree.images)]

@@ -7,7 +7,7 @@ import textwrap
 from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
+from typing import Any, get_args
 
 from quorate.infra.file_status import is_dir, resolve
 from quorate.orchestrator.discovery.check.data_warnings import share_no_class
@@ -27,8 +27,7 @@ from quorate.orchestrator.discovery.decision import Decision, DoubtfulReading, d
 from quorate.orchestrator.discovery.options import Option
 from quorate.orchestrator.discovery.reading import Choices
 from quorate.orchestrator.discovery.show.confirmation import Confirmation
-from quorate.orchestrator.discovery.show.summary import MOST_NAMES, listed
-from quorate.orchestrator.formatting import counted
+from quorate.orchestrator.formatting import MOST_NAMES, counted, listed
 from quorate.schemas.base import Choice
 from quorate.schemas.experiment import Data, Model
 from quorate.schemas.rounds import counts_for
@@ -36,7 +35,7 @@ from quorate.workers.class_names import PUBLISHED
 from quorate.workers.data._opened_once import remembering_files
 from quorate.workers.data.images import Images, without_garbage_collection
 from quorate.workers.data.owners import Owners
-from quorate.workers.data.reading.table_columns import COLUMNS
+from quorate.workers.data.reading.recipe import Role
 from quorate.workers.models._recommended import pinned
 
 __all__ = ["SIMULATED_OWNERS", "Proposal", "propose", "propose_site", "run_name"]
@@ -149,7 +148,7 @@ def propose_site(images: Path, root: str, cache: Path, choices: Choices | None =
 
 def _classes_or_patients(decision: Decision) -> DoubtfulReading:
     """The question about folders such as `cat/smith` and `dog/jones`, whose lower level was taken for the classes."""
-    layout = tuple(text.replace("{owner}", "{domain}") for text in decision.trial.reading.option[1::2])
+    layout = tuple(text.replace("{owner}", "{domain}") for text in decision.trial.reading.layout)
     above = tuple(text.replace("{class}", "{group}").replace("{domain}", "{class}") for text in layout)
     names = listed(decision.trial.images.classes, 2)
     doubt = f"are {names} classes or patients? The names of classes leave the site"
@@ -190,7 +189,7 @@ def _value_text(value: Any, source: Path, root: str) -> str:
 
 
 def _key_text(key: str) -> str:
-    return key if key in COLUMNS else json.dumps(key, ensure_ascii=False)
+    return key if key in get_args(Role) else json.dumps(key, ensure_ascii=False)
 
 
 def _classes_text(images: Images) -> str:

@@ -3,8 +3,8 @@
 import os
 from collections import Counter
 from collections.abc import Iterator, Sequence
+from itertools import chain
 from pathlib import Path
-from typing import Any
 
 from quorate.infra.file_status import is_file
 from quorate.orchestrator.discovery.propose.files import Files
@@ -13,18 +13,23 @@ from quorate.orchestrator.discovery.propose.other_files import tables_of_other_f
 from quorate.orchestrator.discovery.propose.sheets import shape
 from quorate.orchestrator.discovery.propose.split_lists import unused_lists
 from quorate.orchestrator.discovery.propose.tables import TABLE_NAME, without_side_files
-from quorate.orchestrator.discovery.true_labels import tables_of
+from quorate.orchestrator.discovery.reading import COLUMN_OF
 from quorate.orchestrator.formatting import counted, listed, path_text
 from quorate.schemas.errors import DataError
 from quorate.schemas.experiment import Data
 from quorate.workers.data.images import NO_DOMAIN, Images
+from quorate.workers.data.reading.data_params import recipe_of
 from quorate.workers.data.reading.dicom_files import tags_of
+from quorate.workers.data.reading.field_values import open_main_tables
+from quorate.workers.data.reading.fields import MAIN, Column, Source
 from quorate.workers.data.reading.file_tree import FileTree, folder_entries
-from quorate.workers.data.reading.group_rules import Rule, TableRule, as_tuple, parse_rule
-from quorate.workers.data.reading.image_tables import table_files
-from quorate.workers.data.reading.joined_tables import Join
+from quorate.workers.data.reading.group_rules import GroupRule
 from quorate.workers.data.reading.layouts import matching_files
-from quorate.workers.data.reading.table_columns import TARGETS, plain
+from quorate.workers.data.reading.loader import unused_columns
+from quorate.workers.data.reading.old_keys import TableRule
+from quorate.workers.data.reading.path_patterns import placeholders_in
+from quorate.workers.data.reading.recipe import OBJECTIVES, Recipe
+from quorate.workers.data.reading.tables import plain, table_files
 from quorate.workers.data.train_test_split import PARTS
 
 SYSTEM_PREFIXES = ("._", "~$")
@@ -41,25 +46,17 @@ class Origins:
     """Where the roles of some images came from. usual: the layout, if the data need none. Raises DataError."""
 
     def __init__(self, images: Images, data: Data, usual: Sequence[str] = ()) -> None:
-        self._images, self._data, self._tables = images, data, tables_of(data)
-        self._columns: dict[str, str] = {
-            role: table.sheet.header[i] if table.roles.has_header else f"column{i + 1}"
-            for table in self._tables[:1]
-            for role, i in table.roles.places.items()
-        }
-        if data.name == "huggingface":
-            self._columns = {role: name for role, name in data.params.items() if isinstance(name, str)}
-        self._params: dict[str, Any] = dict(data.params)
-        self._roles = {role: as_tuple(names) for role, names in self._params.get("roles", {}).items()}
-        layout = self._params.get("layout", usual)
-        self._layout = " and ".join([layout] if isinstance(layout, str) else layout)
+        self._images, self._data = images, data
+        self._recipe = recipe_of(data) or Recipe()
+        self._tables = open_main_tables(self._recipe)
+        self._layout = self._recipe.layout or usual
 
     @property
     def of_classes(self) -> str:
         """A few words, such as `the column 'dx' of labels.csv`."""
-        flags = dict.fromkeys(name for table in self._tables for name in table.roles.flags)
-        file = f" of {_short(self._params['file'])}" if self._tables and not self._is_chosen("class") else ""
-        return (f"the columns {', '.join(flags)}" if flags else self._of("class", *TARGETS)) + file
+        recipe, role = self._recipe, next(own for own in OBJECTIVES if OBJECTIVES[own] == self._images.objective)
+        file = f" of {_short(recipe.file)}" if recipe.file and (recipe.flags or recipe.main_column(role)) else ""
+        return (f"the columns {', '.join(recipe.flags)}" if recipe.flags else self._of(role)) + file
 
     @property
     def of_owners(self) -> str:
@@ -67,26 +64,20 @@ class Origins:
         images = self._images
         if not set(images.clients or images.domains) - {NO_DOMAIN, *images.splits}:
             return ""
-        return (
-            self._of("owner", "client")
-            if images.clients
-            else self._of("domain" if self._is_chosen("domain") else "owner", "domain")
-        )
+        return self._of("domain" if self._named("domain") and not images.clients else "owner")
 
     def domains(self) -> list[str]:
         """A line on the domains, if the data have some beside their owners."""
         images = self._images
-        are_named = "domain" in self._columns or self._is_chosen("domain")
         names = listed(sorted(set(images.domains)), MOST_OWNERS)
-        return [f"domains from {self._of('domain', 'domain')}: {names}"] if images.clients and are_named else []
+        return [f"domains from {self._of('domain')}: {names}"] if images.clients and self._named("domain") else []
 
     def groups(self) -> str:
         """A line on the groups."""
-        images, rules = self._images, self._params.get("groups", ())
+        images = self._images
         if not (count := len(set(images.groups) - {""})):
             return "no groups: each image counts as independent"
-        ways = [self._of("group", "group")] if "group" in self._columns or self._is_chosen("group") else []
-        ways += [_rule_text(parse_rule(rule)) for rule in (rules if isinstance(rules, list | tuple) else [rules])]
+        ways = list(filter(None, [self._named("group"), *map(_rule_text, self._recipe.groups)]))
         ways += ["the DICOM tags"] if any(map(tags_of, images.paths)) else []
         alone = images.groups.count("")
         rest = f"; {counted(alone, 'image')} without a group count{'s' * (alone == 1)} as independent" if alone else ""
@@ -95,45 +86,48 @@ class Origins:
     @property
     def of_split(self) -> str:
         """A few words; empty if the data give no split."""
-        if parts := [f"{' and '.join(self._roles[part])} as {part}" for part in PARTS if part in self._roles]:
+        roles = self._recipe.roles
+        if parts := [f"{' and '.join(map(str, roles[part]))} as {part}" for part in PARTS if part in roles]:
             return ", ".join(parts)
-        if lists := self._params.get("split_lists"):
+        if lists := self._recipe.split_lists:
             return f"the lists {lists}"
-        return self._of("split", "split") if self._images.parts or self._images.splits else ""
+        return self._of("split") if self._images.parts or self._images.splits else ""
 
     @property
     def unused_columns(self) -> list[str]:
         """Those of the tables that were read."""
-        return list(dict.fromkeys(name for table in self._tables for name in table.roles.ignored))
+        return list(dict.fromkeys(name for table in self._tables for name in unused_columns(table, self._recipe)))
 
     def joins(self) -> list[str]:
         """A line for each table that does not name the images itself."""
-        joins = {table: Join.model_validate(join) for table, join in self._params.get("tables", {}).items()}
-        return [f"in {table}, {join}" for table, join in joins.items() if join.matches]
+        return [f"in {table}, {join}" for table, join in self._recipe.tables.items() if join.matches]
 
-    def _other_titles(self, role: str) -> str:
-        """What further tables call a column that is known by its number."""
-        tables = (table for table in self._tables if table.roles.has_header)
-        titles = {table.sheet.header[i] for table in tables for own, i in table.roles.places.items() if own == role}
-        others = sorted(repr(title) for title in titles if plain(title) != plain(self._columns[role]))
-        return f" (in other tables {listed(others)})" if others else ""
+    def _of(self, role: str) -> str:
+        is_known = self._data.name in ("csv", "folder")
+        return self._named(role) or ("the paths" if is_known else f"the data set {self._data.name}")
 
-    def _is_chosen(self, role: str) -> bool:
-        """Whether `roles` or the layout gives a role."""
-        return role in self._roles or f"{{{role}" in self._layout
+    def _named(self, role: str) -> str:
+        """The fields of a role; empty if the data name none."""
+        recipe = self._recipe
+        if self._data.name == "huggingface" and role != "split":
+            title = self._data.params.get(COLUMN_OF.get(role, role))
+            return f"the column {title!r}" if title else ""
+        old = [recipe.old.group] if role == "group" and recipe.old and recipe.old.group else []
+        if fields := recipe.roles.get(role, old):
+            return (" and " if role == "group" else ", or else ").join(map(self._field_text, fields))
+        if role in placeholders_in(*self._layout):
+            name = field_in(self._layout[0], role) if len(self._layout) == 1 else ""
+            return name or f"the layout {' and '.join(self._layout)}"
+        return "the names of the tables" if role in recipe.placeholders else ""
 
-    def _of(self, field: str, *columns: str) -> str:
-        """field, columns: what a layout and a table call the role."""
-        if field in self._roles:
-            return (" and " if field == "group" else ", or else ").join(self._roles[field])
-        if role := next((role for role in self._columns if role in columns), None):
-            return f"the column {self._columns[role]!r}{self._other_titles(role)}"
-        if f"{{{field}" in self._layout:
-            name = "" if " and " in self._layout else field_in(self._layout, field)
-            return name or f"the layout {self._layout}"
-        if f"{{{field}}}" in str(self._params.get("file")):
-            return "the names of the tables"
-        return "the paths" if self._data.name in ("csv", "folder") else f"the data set {self._data.name}"
+    def _field_text(self, field: Source) -> str:
+        """A field's name. A column of the main table gets all its titles, because it may be known by its number."""
+        if not (isinstance(field, Column) and field.table == MAIN):
+            return str(field)
+        name = plain(field.title)
+        first, *titles = (table.header[table.columns[name]] for table in self._tables if name in table.columns)
+        others = sorted({repr(title) for title in titles if plain(title) != plain(first)})
+        return f"the column {first!r}" + (f" (in other tables {listed(others)})" if others else "")
 
 
 def origins(images: Images, data: Data) -> Iterator[str]:
@@ -203,16 +197,13 @@ def other_files_warnings(files: Files, data: Data) -> list[str]:
 
 
 def _used_tables(data: Data) -> set[Path]:
-    params: dict[str, Any] = dict(data.params)
-    used = set(table_files(Path(params["file"]), params.get("skip_tables", ()))) if data.name == "csv" else set()
-    root = Path(params.get("root") or next(iter(used), Path()).parent)
-    rules = as_tuple(params.get("groups") or ())
-    patterns = [rule["table"] for rule in rules if isinstance(rule, dict) and "table" in rule]
-    for pattern in filter(None, (*patterns, params.get("split_lists"))):
-        used |= set(matching_files(root / pattern, reads_json=True))
-    for pattern, join in params.get("tables", {}).items():
-        used |= set(Join.model_validate(join).files(root, pattern))
-    return used
+    recipe = recipe_of(data, opens_tables=False) or Recipe()
+    main = list(table_files(recipe.file, recipe.tables[MAIN].skip_tables)) if recipe.file else []
+    root = recipe.root or next(iter(main), Path()).parent
+    patterns = [recipe.split_lists, *(rule.table for rule in recipe.groups if isinstance(rule, TableRule))]
+    files = [matching_files(root / pattern, reads_json=True) for pattern in patterns if pattern]
+    files += [join.files(root, name) for name, join in recipe.tables.items() if name != MAIN]
+    return set(chain(main, *files))
 
 
 def _unused(found: set[Path], used: set[Path]) -> list[str]:
@@ -229,7 +220,7 @@ def _unused(found: set[Path], used: set[Path]) -> list[str]:
     return [f"tables that were not used: {listed(names, MOST_OWNERS)}"] if names else []
 
 
-def _rule_text(rule: Rule) -> str:
+def _rule_text(rule: GroupRule) -> str:
     if isinstance(rule, TableRule):
         return f"the column {rule.column!r} of {rule.table}"
     return f"the rule {rule}" if isinstance(rule, str) else str(rule)

@@ -1,7 +1,6 @@
 """What `quorate init` says about the data that it has found."""
 
 import os
-import shlex
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
@@ -11,10 +10,9 @@ from quorate.orchestrator.discovery.check.data_warnings import reading_warnings
 from quorate.orchestrator.discovery.check.leak_checks import _groups
 from quorate.orchestrator.discovery.check.role_advice import role_advice
 from quorate.orchestrator.discovery.check.trial import Trial
-from quorate.orchestrator.discovery.decision import FEW_NAMES, Decision
+from quorate.orchestrator.discovery.decision import Decision
 from quorate.orchestrator.discovery.option_hints import with_options
 from quorate.orchestrator.discovery.propose.table_rows import images_of
-from quorate.orchestrator.discovery.reading import Reading
 from quorate.orchestrator.discovery.show.origins import (
     MOST_OWNERS,
     Origins,
@@ -22,22 +20,12 @@ from quorate.orchestrator.discovery.show.origins import (
     other_files_warnings,
     unused_tables,
 )
-from quorate.orchestrator.formatting import MOST_NAMES, counted, listed, plain
-from quorate.schemas.experiment import Data
+from quorate.orchestrator.formatting import counted, listed, plain
 from quorate.workers.class_names import name_warnings
+from quorate.workers.data.findings import Finding, left_out
 from quorate.workers.data.images import Images, why_unreadable
 from quorate.workers.data.owners import Owners
-from quorate.workers.data.reading.file_tree import left_out
 from quorate.workers.data.train_test_split import PARTS
-
-__all__ = ["FEW_NAMES", "MOST_NAMES", "listed", "summary"]
-
-
-def summary(readings: Sequence[Reading], images: Images, owners: Owners, note: str) -> tuple[str, ...]:
-    """The lines for the first reading, whose images and owners these are, and for the others. note: on the owners."""
-    best, *others = readings
-    trial = Trial(best, Data(name=best.name, params=dict(best.params)), images, owners, note)
-    return _shown([*_found(trial), *_warnings(trial), *map(_other, others)])
 
 
 def reading_lines(decision: Decision, more_warnings: Iterable[str] = ()) -> tuple[str, ...]:
@@ -47,16 +35,15 @@ def reading_lines(decision: Decision, more_warnings: Iterable[str] = ()) -> tupl
     copies = () if is_said else copy_warnings(trial.images, decision.files.tree.root)
     warnings = [f"warning: {text}" for text in (*role_advice(decision), *copies, *more_warnings)]
     warnings += other_files_warnings(decision.files, trial.data)
-    unused = [*_without_a_row(decision), *unused_tables(decision.files, trial.data)]
+    unused = [*map(str, _without_a_row(decision)), *unused_tables(decision.files, trial.data)]
     lines, root = _shown([*_found(trial), *unused, *_warnings(trial), *warnings]), decision.files.tree.root
     return tuple(line.replace(f" {root}{os.sep}", f" {root.name}{os.sep}") for line in lines)
 
 
-def _without_a_row(decision: Decision) -> list[str]:
-    """A line on the images that a table of exact paths does not list. Its data set sees no other files."""
-    files, params = decision.files, decision.trial.reading.params
-    families = files.families if "file" in params and "root" not in params else ()
-    if not (family := next((own for own in families if own.file == params["file"]), None)):
+def _without_a_row(decision: Decision) -> list[Finding]:
+    """The images that a table of exact paths does not list. Its data set sees no other files."""
+    files, recipe = decision.files, decision.trial.reading.recipe
+    if recipe.root or not (family := files.family_of(recipe)):
         return []
     named = {path for columns, fields in family.members for path in images_of(columns, fields, files.tables.index)}
     return left_out([path for path in files.tree.images if path not in named], "not in the table")
@@ -67,14 +54,11 @@ def _shown(lines: Iterable[str]) -> tuple[str, ...]:
 
 
 def _found(trial: Trial) -> Iterator[str]:
-    images, params = trial.images, trial.reading.params
-    origins = Origins(images, trial.data, trial.reading.option[1::2])
-    layout = " and ".join(params.get("layout", ()))
-    how = (
-        [f"{'roles' if '{class' in layout or 'class' in params.get('roles', ()) else 'labels'} from {params['file']}"]
-        if "file" in params
-        else []
-    )
+    images, recipe = trial.images, trial.reading.recipe
+    origins = Origins(images, trial.data, trial.reading.usual_layout)
+    layout = " and ".join(recipe.layout)
+    has_labels = recipe.flags or recipe.main_column(recipe.target)
+    how = [f"{'labels' if has_labels else 'roles'} from {recipe.file}"] if recipe.file else []
     groups = f" in {counted(len(set(images.groups) - {''}), 'group')}" if images.groups else ""
     yield ", ".join([f"{counted(len(images), 'image')}{groups}", *how, *([f"layout {layout}"] if layout else [])])
     if images.classes:
@@ -99,7 +83,7 @@ def _found(trial: Trial) -> Iterator[str]:
     yield (
         f"split from {origins.of_split}{_parts(trial)}" if origins.of_split else "no split is given: Quorate makes one"
     )
-    yield from (*origins.joins(), *trial.reading.notes, *images.notes, *_unreadable(images))
+    yield from (*origins.joins(), *map(Finding.line, trial.reading.findings), *images.notes, *_unreadable(images))
 
 
 def _respelled(owners: Owners) -> list[str]:
@@ -141,11 +125,3 @@ def _unreadable(images: Images) -> Iterator[str]:
 
 def _folders(paths: Sequence[Path]) -> set[Path]:
     return {above for folder in {path.parent for path in paths} for above in (folder, *folder.parents)}
-
-
-def _other(reading: Reading) -> str:
-    facts = [counted(reading.images, "image")]
-    facts += [f"classes {listed(sorted(reading.classes), FEW_NAMES)}"] if reading.classes else []
-    facts += [f"owners {listed(reading.owners, FEW_NAMES)}"] if reading.owners else []
-    words = [*reading.option, "--force"] if reading.name == "folder" else ["quorate", "init", *reading.option]
-    return f"another reading ({'; '.join(facts)}): {shlex.join(words)}"

@@ -1,1 +1,9 @@
-"""Reads folders and tables."""
+"""Reads folders and tables. A `Recipe` says which fields have which roles, and gives one row for each image.
+
+recipe         what to read; `fields` has the kinds of fields, and `data_params` converts from and to an experiment
+field_values   lists the images, and finds the values of a field; `tables` opens tables, and `join` matches their rows
+cells          the rules for ids, labels and missing values
+rows           applies a recipe: each image's labels, owner, group and split, or why it is left out
+loader         checks the files of these rows, and builds the `Images`
+old_keys       translates `columns` and tables in `groups`, so that older experiments keep their splits
+"""

@@ -7,8 +7,8 @@ from pathlib import Path
 
 from quorate.schemas.errors import DataError
 from quorate.workers.data._opened_once import remembered
+from quorate.workers.data.findings import Finding, left_out
 from quorate.workers.data.images import ListedImage
-from quorate.workers.data.reading.file_tree import left_out
 from quorate.workers.pixels import image_files
 from quorate.workers.pixels.dicom import _Tags
 
@@ -28,7 +28,7 @@ def _read_tags(path: Path) -> _Tags | None:
     return None
 
 
-def without_extras(listed: Sequence[ListedImage]) -> tuple[list[ListedImage], tuple[str, ...]]:
+def without_extras(listed: Sequence[ListedImage]) -> tuple[list[ListedImage], tuple[Finding, ...]]:
     """The images without localizers, screenshots and segmentations, and a note on each kind that is left out.
 
     A class that has nothing else keeps them, because they are then what its owner wants to recognise.

@@ -1,78 +1,129 @@
-"""The values of fields by their names: `folder2`, `name:1`, `labels.csv:grade`, `{split}.txt`, or several with `+`."""
+"""Finds the images of a recipe, and the values that a field has for them."""
 
-import re
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from functools import cached_property
+from itertools import chain
+from pathlib import Path
+from typing import TypeVar
 
 from quorate.schemas.errors import DataError
+from quorate.workers.data.findings import left_out
+from quorate.workers.data.reading.cells import MARKS, MISSING, are_marks
+from quorate.workers.data.reading.class_folders import find_in_class_folders
+from quorate.workers.data.reading.fields import (
+    MAIN,
+    Column,
+    Flags,
+    Placeholder,
+    Selection,
+    Source,
+    columns_in,
+    fits_pattern,
+    parse_field,
+    parts_of_field,
+)
+from quorate.workers.data.reading.file_tree import FileTree, list_files
 from quorate.workers.data.reading.image_index import ImageIndex
-from quorate.workers.data.reading.image_texts import FLAGS
-from quorate.workers.data.reading.joined_tables import Join, JoinedTable
+from quorate.workers.data.reading.join import JoinedTable
+from quorate.workers.data.reading.layouts import FoundImages, find_by_layout, match_layout, split_names
 from quorate.workers.data.reading.path_fields import PathValues, Place
-from quorate.workers.data.reading.path_patterns import joined_names
-from quorate.workers.data.reading.table_columns import MISSING
+from quorate.workers.data.reading.path_patterns import Fields, class_name, joined_names
+from quorate.workers.data.reading.recipe import Recipe
+from quorate.workers.data.reading.tables import (
+    Join,
+    TableFile,
+    TableRow,
+    check_column,
+    open_by_columns,
+    plain,
+    table_files,
+)
 
-MARKS = FLAGS | {"x": True, "": False}
-"""What a column for one class may hold."""
+T = TypeVar("T")
 
 
 class FieldValues:
-    """The fields of the images of an index. tables: how each is joined, by its path. Methods raise DataError."""
+    """The fields of the images of an index. joins: how each table is joined, by its path. Methods raise DataError.
 
-    def __init__(self, index: ImageIndex, tables: Mapping[str, Join]) -> None:
-        self._index, self._joins = index, tables
-        self._tables: dict[str, JoinedTable] = {}
+    tables: those that were read so far.
+    """
 
-    def all_of(self, name: str) -> Sequence[Collection[str]]:
-        """The values of each image. It has several if its rows disagree."""
-        if len(names := names_in(name, self._joins)) > 1:
-            several = (max(own, key=len) for own in zip(*map(self.all_of, names), strict=True))
-            pairs = zip(self._together(names), several, strict=True)
-            return [own if len(own) > 1 else [value] if value else () for value, own in pairs]
-        if table := table_of(name, self._joins):
-            cells = self.table(table).cells(name[len(table) + 1 :])
-            return [own if MISSING.isdisjoint(own) else set(own) - MISSING for own in cells]
-        if place := Place.parse(name):
-            return [[value] if value else () for value in self._paths.at(place)]
-        raise DataError(f"there is no field {name!r}")
-
-    def of(self, name: str) -> list[str]:
-        """The value of each image; empty if it has none or several."""
-        return list(map(only_value, self.all_of(name)))
-
-    def warnings(self) -> list[str]:
-        """Sentences on the rows that name images but are not used."""
-        return [
-            f"warning: {name}: {len(keys):,} of its rows {why}, such as {keys[0]}"
-            for name, table in self._tables.items()
-            for why, keys in (
-                ("may mean several images and are not used", table.ambiguous),
-                ("fit only other folders and are not used", table.elsewhere),
-                ("fit several folders, but count only for the one that its path names", table.passed_over),
-                ("fit images in its own folder and in another, and count for both", table.beyond),
-            )
-            if keys
-        ]
-
-    @cached_property
-    def _paths(self) -> PathValues:
-        return PathValues(list(self._index.images))
+    def __init__(self, index: ImageIndex, joins: Mapping[str, Join], main: JoinedTable | None = None) -> None:
+        self.index, self._joins = index, joins
+        self.tables = {MAIN: main} if main else {}
 
     def table(self, name: str) -> JoinedTable:
         """One of the tables. It is read only once."""
-        if name not in self._tables:
+        if name not in self.tables:
             join = self._joins[name]
-            self._tables[name] = JoinedTable(name, join, self._index, self.of(join.matches) if join.matches else ())
-        return self._tables[name]
+            values = self.of(parse_field(join.matches, self._joins)) if join.matches else ()
+            self.tables[name] = JoinedTable(join, self.index, values=values).read(name)
+        return self.tables[name]
 
-    def _together(self, names: Sequence[str]) -> list[str]:
-        """The values in a row. Columns with a mark for one class each give their names instead."""
-        rows = list(zip(*map(self.of, names), strict=True))
-        titles = [name[len(table) + 1 :] for name in names if (table := table_of(name, self._joins))]
-        if len(titles) == len(names) and are_marks({cell for row in rows for cell in row}):
-            return [_marked(titles, row) for row in rows]
-        texts = {row: joined_names(row) if all(row) else "" for row in set(rows)}
-        return [texts[row] for row in rows]
+    def of(self, field: Source) -> list[str]:
+        """The value of each image; empty if it has none or several."""
+        return [values[0] if len(values) == 1 else "" for values in self.all_of(field)]
+
+    def all_of(self, field: Source) -> Sequence[Sequence[str]]:
+        """The values of each image. It has several if its rows disagree."""
+        match field:
+            case Place():
+                return [(value,) if value else () for value in self._paths.at(field)]
+            case Column():
+                name, missing = plain(field.title), {"", *MISSING}
+                return self.from_rows(field, lambda rows: sorted({row.cell(name) for row in rows} - missing))
+            case Placeholder():
+                return self._of_placeholder(field.name)
+            case Selection():
+                return self._selected(field)
+        return self._combined(parts_of_field(field))
+
+    def from_rows(self, field: Column | Flags, read: Callable[[Sequence[TableRow]], T]) -> list[T]:
+        """What a function makes of each image's rows in the table of a field."""
+        columns = columns_in(field)
+        table = self.table(columns[0].table)
+        for column in columns:
+            if column.title:
+                check_column(table.files, column.title)
+        rows = [table.rows.get(path, ()) for path in self.index.images]
+        distinct = {id(own): own for own in rows}  # the images of one patient may share many rows
+        results = {key: read(own) for key, own in distinct.items()}
+        return [results[id(own)] for own in rows]
+
+    @cached_property
+    def _paths(self) -> PathValues:
+        return PathValues(list(self.index.images))
+
+    def _of_placeholder(self, name: str) -> Sequence[Sequence[str]]:
+        def value(fields: Fields) -> str:
+            return class_name(fields) if name == "class" and "subclass" in fields else fields.get(name, "")
+
+        if MAIN in self.tables and value(self.tables[MAIN].files[0].fields):
+            return self.from_rows(Column(MAIN), lambda rows: sorted({value(row.table.fields) for row in rows}))
+        return [(text,) if text else () for text in map(value, self.index.images.values())]
+
+    def _selected(self, selection: Selection) -> list[list[str]]:
+        values = self.all_of(selection.field)
+        known, chosen = set(chain(*values)), set[str]()
+        for pattern in [selection.values] if selection.values in known else selection.values.split(","):
+            fitting = {value for value in known if fits_pattern(value, pattern)}
+            if not fitting:
+                hint = f"it has {', '.join(sorted(known)[:6])}"
+                raise DataError(f"{selection.field} has no value {pattern!r}", hint=hint)
+            chosen |= fitting
+        return [[value for value in own if value in chosen] for own in values]
+
+    def _combined(self, parts: Sequence[Source]) -> list[Sequence[str]]:
+        """The values of several fields as one text. Columns with a mark for one class each give their titles."""
+        rows = list(zip(*map(self.of, parts), strict=True))
+        titles = [column.title for column in columns_in(*parts)]
+        if len(titles) == len(parts) and are_marks(set(chain(*rows))):
+            texts = {row: _marked(titles, row) for row in set(rows)}
+        else:
+            texts = {row: joined_names(row) if all(row) else "" for row in set(rows)}
+        single = [[texts[row]] if texts[row] else [] for row in rows]
+        longest = (max(own, key=len) for own in zip(*map(self.all_of, parts), strict=True))
+        return [several if len(several) > 1 else own for own, several in zip(single, longest, strict=True)]
 
 
 def _marked(titles: Sequence[str], cells: Sequence[str]) -> str:
@@ -81,29 +132,41 @@ def _marked(titles: Sequence[str], cells: Sequence[str]) -> str:
     return " and ".join(names) or ("none of these" if all(cells) else "")
 
 
-def are_marks(cells: Collection[str]) -> bool:
-    """Whether the cells only say yes or no."""
-    return all(cell.lower() in MARKS for cell in cells)
+def open_main_tables(recipe: Recipe) -> list[TableFile]:
+    """The files of a recipe's main table; none for folders. Raises DataError."""
+    if not recipe.file:
+        return []
+    join = recipe.tables[MAIN]
+    titles = [own.title for own in recipe.columns if own.table == MAIN and own.title not in recipe.flags]
+    wanted = [join.key[-1:], recipe.flags, *([title] for title in titles)]
+    files = table_files(recipe.file, join.skip_tables)
+    return [open_by_columns(file, fields, join, wanted) for file, fields in files.items()]
 
 
-def only_value(values: Collection[str]) -> str:
-    """The single value; empty if there is none or several."""
-    return next(iter(values)) if len(values) == 1 else ""
+def find_images(recipe: Recipe) -> tuple[FoundImages, FieldValues]:
+    """The images that a recipe lists, and their fields. Raises DataError.
+
+    If there are side tables, the other images under the root have fields too, so that they take their own rows.
+    """
+    root, main = recipe.root or Path(), None
+    has_side_tables = bool(recipe.tables.keys() - {MAIN})
+    needs_tree = recipe.root and (has_side_tables or not recipe.has_usual_folders)
+    tree = list_files(root, recipe.exclude) if needs_tree else FileTree(root)
+    if recipe.file:
+        index = ImageIndex(root, match_layout(tree, recipe.layout) if recipe.root else {})
+        main = JoinedTable(recipe.tables[MAIN], index, "main").add(open_main_tables(recipe))
+        found = _listed_by(main, index, tree)
+    elif recipe.has_usual_folders:
+        found = find_in_class_folders(root, recipe.domains, recipe.expect, recipe.exclude)
+    else:
+        found = find_by_layout(tree, recipe.layout)
+    others: dict[str, Fields] = {path: {} for path in tree.images if has_side_tables and path not in found.images}
+    return found, FieldValues(ImageIndex(root, {**found.images, **others}), recipe.tables, main)
 
 
-def table_of(name: str, tables: Collection[str]) -> str | None:
-    """The table that a field belongs to, if any."""
-    return next((table for table in tables if f"{name}:".startswith(f"{table}:")), None)
-
-
-def names_in(name: str, tables: Collection[str]) -> list[str]:
-    """The fields that `+` joins. A column such as `HER2+` keeps its sign."""
-    starts = "|".join([r"(?:[^:+]*/)?(?:folder-?\d+|name)", *map(re.escape, tables)])
-    return re.split(rf"\+(?=(?:{starts})(?:[:+]|$))", name)
-
-
-def check_field(name: str, tables: Collection[str]) -> None:
-    """Raises ValueError unless this is a field of the paths or of these tables."""
-    for own in names_in(name, tables):
-        if not (table_of(own, tables) or Place.parse(own)):
-            raise ValueError(f"{own!r} is no field such as folder2, name:1, or TABLE:COLUMN for one of `tables`")
+def _listed_by(main: JoinedTable, index: ImageIndex, tree: FileTree) -> FoundImages:
+    unlisted = [path for path in tree.images if path not in main.rows]
+    findings = left_out([path for path in unlisted if path in index.images], "not in the table")
+    findings += left_out([path for path in unlisted if path not in index.images], "outside the layout")
+    parts = split_names([file.fields for file in main.files]) or split_names(list(index.images.values()))
+    return FoundImages({path: index.images.get(path, {}) for path in main.rows}, parts, findings)

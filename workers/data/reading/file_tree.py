@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from quorate.schemas.errors import DataError
+from quorate.workers.data.findings import Finding, left_out, note
 from quorate.workers.data.reading.other_sources import refuse_other_source
 from quorate.workers.data.reading.path_patterns import Exclusions
 from quorate.workers.pixels import folder_walk
@@ -31,19 +32,23 @@ class FileTree:
     excluded: list[str] = field(default_factory=list)
     ignored: int = 0
 
-    def notes(self) -> Iterator[str]:
-        """Sentences on what is not read."""
-        yield from excluded_notes(self.root, self.excluded)
+    def findings(self) -> Iterator[Finding]:
+        """What is not read."""
+        yield from excluded_files(self.root, self.excluded)
         if self.others:
             kinds = Counter(Path(path).suffix.lower() or "no extension" for path in self.others)
             named = [kind for kind, _ in kinds.most_common(MOST_SUFFIXES)] + ["..."] * (len(kinds) > MOST_SUFFIXES)
-            yield f"left out (not images): {len(self.others):,} ({', '.join(named)})"
+            yield note("not images", f"left out (not images): {len(self.others):,} ({', '.join(named)})")
 
-    def warnings(self) -> tuple[str, ...]:
-        """A sentence on the other files that cannot be opened: a DICOM file or a link to an owner has no extension."""
+    def notes(self) -> Iterator[str]:
+        """The same as sentences."""
+        return map(str, self.findings())
+
+    def warnings(self) -> list[Finding]:
+        """A warning on the other files that cannot be opened: a DICOM file or a link to an owner has no extension."""
         paths = (self.root / path for path in self.others if not SIDE_FILES.fullmatch(path))
         problems = [f"{path}: {why}" for path in paths if (why := _why_unreadable(path))]
-        return tuple(left_out(problems, "unreadable, and may be images"))
+        return [Finding("unreadable files", own.text) for own in left_out(problems, "unreadable, and may be images")]
 
 
 def _why_unreadable(path: Path) -> str | None:
@@ -55,15 +60,8 @@ def _why_unreadable(path: Path) -> str | None:
     return None
 
 
-def left_out(paths: Sequence[str], reason: str) -> list[str]:
-    """A sentence on files that are not read, or none."""
-    if not paths:
-        return []
-    return [f"left out ({reason}): {paths[0] if len(paths) == 1 else f'{len(paths):,}, such as {paths[0]}'}"]
-
-
-def excluded_notes(root: Path, paths: Sequence[str]) -> list[str]:
-    """Sentences on what patterns leave out. Folders are counted apart, because each may hold many images."""
+def excluded_files(root: Path, paths: Sequence[str]) -> list[Finding]:
+    """What patterns leave out. Folders are counted apart, because each may hold many images."""
     folders = {path for path in paths if os.path.isdir(root / path)}
     files = [path for path in paths if path not in folders]
     return [*left_out(files, "excluded"), *left_out(sorted(folders), "excluded folders")]

@@ -12,6 +12,7 @@ from urllib.parse import unquote
 from quorate.schemas.errors import DataError
 from quorate.schemas.names import reading
 from quorate.schemas.validation_errors import shorten
+from quorate.workers.data.reading.name_words import stem
 from quorate.workers.data.reading.part_names import part_named
 from quorate.workers.data.reading.path_patterns import Fields
 
@@ -28,9 +29,14 @@ class ImageIndex:
     """The images under a root by name. images: their relative paths, each with the fields that a layout gives it.
 
     outside: the images there that the layout does not match.
+    any_extension: `named` also finds `7.png` for `7.dcm`. converted: the texts for which it has tried that.
     """
 
-    def __init__(self, root: Path, images: Mapping[str, Fields], outside: Sequence[str] = ()) -> None:
+    def __init__(
+        self, root: Path, images: Mapping[str, Fields], outside: Sequence[str] = (), *, any_extension: bool = False
+    ) -> None:
+        self._any_extension = any_extension
+        self.converted: set[str] = set()
         self.root, self.images, self.outside = root, images, outside
         self._named: dict[str, list[str]] = {}
         folders = {path.rpartition("/")[0] for path in images}
@@ -54,14 +60,16 @@ class ImageIndex:
         """The one image that a text means, or None. Raises DataError if it means several. at: begins that message."""
         found = self.candidates(text, known)
         if len(found) > 1:
-            message = f"{at}{shorten(text)!r} may mean {found[0]} or {found[1]}"
-            raise DataError(message, hint="leave the wrong ones out with `exclude` or `layout`, or write the path")
+            raise ambiguous_name(text, found, at)
         return found[0] if found else None
 
     def named(self, text: str) -> list[str]:
         """The candidates if nothing else is known. They are remembered."""
         if text not in self._named:
             self._named[text] = self.candidates(text, {})
+            if self._any_extension and not self._named[text] and stem(text) != text:
+                self._named[text] = self.candidates(stem(text), {})
+                self.converted.add(text)
         return self._named[text]
 
     @cached_property
@@ -108,6 +116,12 @@ class ImageIndex:
         return False
 
 
+def ambiguous_name(text: str, found: Sequence[str], at: str = "") -> DataError:
+    """The error for a text that fits several images."""
+    message = f"{at}{shorten(text)!r} may mean {found[0]} or {found[1]}"
+    return DataError(message, hint="leave the wrong ones out with `exclude` or `layout`, or write the path")
+
+
 @lru_cache(maxsize=4096)
 def _folder_key(name: str) -> str:
     return part_named(name) or reading(name).lstrip("0")
@@ -116,8 +130,8 @@ def _folder_key(name: str) -> str:
 def _keys(name: str) -> set[str]:
     """What a file may be called: its name, that without the extension, and `#7` for `007.png`."""
     name = reading(name)
-    stem = name.rpartition(".")[0] or name
-    return {name, stem, *_as_number(stem)}
+    start = name.rpartition(".")[0] or name
+    return {name, start, *_as_number(start)}
 
 
 def _spellings(name: str) -> Iterator[str]:

@@ -1,50 +1,41 @@
-"""Lists the images, tables and split lists that path patterns describe."""
+"""Lists the images and tables that path patterns describe."""
 
 import os
-from collections import Counter
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from quorate.infra.formats import json_tables
-from quorate.infra.formats.tables import WITH_SPACES, open_table
 from quorate.schemas.errors import DataError
-from quorate.workers.data.images import NO_DOMAIN, Images, ListedImage, Part
-from quorate.workers.data.reading.file_tree import FileTree, left_out, list_files
-from quorate.workers.data.reading.image_index import ImageIndex
+from quorate.workers.data.findings import Finding, left_out
+from quorate.workers.data.images import Images, Part
+from quorate.workers.data.reading.file_tree import FileTree, list_files
 from quorate.workers.data.reading.other_sources import other_source, refuse_other_source
 from quorate.workers.data.reading.part_names import part_named
-from quorate.workers.data.reading.path_patterns import Fields, PathPattern, first_match, has_fields, with_fields
+from quorate.workers.data.reading.path_patterns import Fields, PathPattern, first_match, has_fields
 from quorate.workers.data.train_test_split import complete_split
 
 
 @dataclass(frozen=True)
-class Listing:
-    """Images whose files were not opened yet. parts: the names of the split that they come with.
+class FoundImages:
+    """Images whose files were not opened yet. images: their paths from the root, each with its placeholders.
 
-    notes, ignored, splits, warnings: as in Images.
+    parts: the names of the split that they come with. findings, ignored, splits: as in Images.
     """
 
-    images: Sequence[ListedImage]
+    images: Mapping[str, Fields]
     parts: Mapping[str, Part] = field(default_factory=dict)
-    notes: tuple[str, ...] = ()
+    findings: Sequence[Finding] = ()
     ignored: int = 0
     splits: tuple[str, ...] = ()
-    warnings: tuple[str, ...] = ()
 
 
-def list_layout(root: Path, layout: Sequence[str], exclude: Sequence[str]) -> Listing:
-    """The images under a root that match a pattern of the layout. Raises DataError."""
-    tree = list_files(root, exclude)
-    matched = with_one_spelling(match_layout(tree, layout), "owner")
-    outside = [path for path in tree.images if path not in matched]
-    return Listing(
-        images=[with_fields(ListedImage(NO_DOMAIN, "", root / path), fields) for path, fields in matched.items()],
-        parts=split_names(list(matched.values())),
-        notes=(*left_out(outside, "outside the layout"), *tree.notes()),
-        ignored=tree.ignored,
-        warnings=tree.warnings(),
-    )
+def find_by_layout(tree: FileTree, layout: Sequence[str]) -> FoundImages:
+    """The images that match a pattern of the layout. Raises DataError."""
+    matched = match_layout(tree, layout)
+    outside = left_out([path for path in tree.images if path not in matched], "outside the layout")
+    findings = (*outside, *tree.findings(), *tree.warnings())
+    return FoundImages(matched, split_names(list(matched.values())), findings, tree.ignored)
 
 
 def match_layout(tree: FileTree, layout: Sequence[str]) -> dict[str, Fields]:
@@ -61,22 +52,13 @@ def match_layout(tree: FileTree, layout: Sequence[str]) -> dict[str, Fields]:
     return matched
 
 
-def with_one_spelling(matched: dict[str, Fields], name: str) -> dict[str, Fields]:
-    """The matches with the commonest spelling of a field: the folders `cat/Lab` and `dog/lab` have one owner."""
-    counts = Counter(fields[name] for fields in matched.values() if name in fields)
-    commonest = {text.lower(): text for text, _ in reversed(counts.most_common())}
-    if len(commonest) == len(counts):
-        return matched
-    return {path: {**fields, name: commonest[fields[name].lower()]} for path, fields in matched.items()}
-
-
 def refuse_without_images(tree: FileTree) -> None:
     """Raises DataError for a folder without images, and names what it has instead."""
     if tree.images:
         return
     if tree.excluded:
         raise DataError(f"{tree.root} contains no images that are not excluded")
-    message = "; ".join([f"{tree.root} contains no images", *tree.warnings()])
+    message = "; ".join([f"{tree.root} contains no images", *map(str, tree.warnings())])
     raise other_source(tree.root / path for path in tree.others) or DataError(message)
 
 
@@ -119,32 +101,3 @@ def matching_files(pattern: Path, *, reads_json: bool = False) -> dict[Path, Fie
     if found := {tree.root / path: fields for path in tree.others if (fields := rest.match(path)) is not None}:
         return found
     raise DataError(f"no file matches {pattern}")
-
-
-def with_split_lists(listing: Listing, root: Path, pattern: str) -> Listing:
-    """The images that the lists name, each in the part of its list. Raises DataError."""
-    images = {image.path.relative_to(root).as_posix(): image for image in listing.images}
-    lists = matching_files(root / pattern)
-    names = split_names(list(lists.values()))
-    index, parts = ImageIndex(root, {path: {} for path in images}), dict[str, Part]()
-    for file, fields in lists.items():
-        for at, path in listed_in(file, index):
-            if parts.setdefault(path, names[fields["split"]]) != names[fields["split"]]:
-                raise DataError(f"{at}{path} is also in the list for {parts[path]}", hint="keep it in one list")
-    if not parts:
-        raise DataError(f"the lists {root / pattern} name none of the images at the start of a line")
-    return replace(
-        listing,
-        images=[image._replace(part=parts[path]) for path, image in images.items() if path in parts],
-        parts={file.name: names[fields["split"]] for file, fields in lists.items()},
-        notes=(*listing.notes, *left_out([path for path in images if path not in parts], "in no split list")),
-    )
-
-
-def listed_in(file: Path, index: ImageIndex) -> Iterator[tuple[str, str]]:
-    """Each image of the index that begins a line of a list, after the place of that line. Raises DataError."""
-    table = open_table(file, lambda cells: bool(index.candidates(cells[0], {})), separators=WITH_SPACES)
-    for number, cells in table.rows():
-        at = f"{file}: row {number}: "
-        if path := index.find(cells[0], {}, at):
-            yield at, path

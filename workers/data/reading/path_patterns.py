@@ -12,12 +12,10 @@ from itertools import accumulate
 from typing import Annotated
 from unicodedata import normalize
 
-from pydantic import AfterValidator, TypeAdapter, ValidationError
+from pydantic import AfterValidator
 
-from quorate.schemas.base import Label
-from quorate.schemas.errors import DataError
+from quorate.schemas.names import normalise_name
 from quorate.schemas.validation_errors import shorten
-from quorate.workers.data.images import NO_DOMAIN, ListedImage, Part
 from quorate.workers.data.reading.name_parts import check_placed_first, split_token
 from quorate.workers.data.reading.part_names import PART_NAME, part_named
 
@@ -31,7 +29,6 @@ Fields = Mapping[str, str]
 """The text that a path has in place of each field of a pattern."""
 
 _TOKEN = re.compile(r"((?<![^/])\*\*(?:/|$)|\*|\{[^{}/]*\})")
-_LABEL: TypeAdapter[str] = TypeAdapter(Label)
 
 
 class PathPattern:
@@ -89,9 +86,14 @@ Pattern = Annotated[str, AfterValidator(lambda text: PathPattern(text).text)]
 """A parameter that holds the text of a PathPattern."""
 
 
+def placeholders_in(*patterns: str) -> set[str]:
+    """The names of the fields in some patterns, such as `owner` for `{owner}/*`."""
+    return {name for text in patterns for name in re.findall(r"\{(\w+)[}:]", text)} & {*FIELDS, "part"}
+
+
 def has_fields(text: str) -> bool:
     """Whether a text has a field, and so is meant as a pattern."""
-    return any(f"{{{field}{end}" in text for field in (*FIELDS, "part") for end in "}:")
+    return bool(placeholders_in(text))
 
 
 def literal(name: str) -> str:
@@ -129,34 +131,10 @@ class Exclusions:
         return any(above in self for above in accumulate(path.split("/"), "{}/{}".format))
 
 
-def with_fields(image: ListedImage, fields: Fields) -> ListedImage:
-    """The image with what the fields add to it. An owner is a client, and also the domain if there is none.
-
-    Raises DataError for a field that is not valid text.
-    """
-    try:
-        label, domain, client, part, group = _meanings(tuple(fields.items()))
-    except ValueError as e:
-        raise DataError(f"{image.path}: {e}", hint="rename it") from None
-    label, domain = image.label or label, domain if image.domain == NO_DOMAIN else image.domain
-    client, part, group = image.client or client, image.part or part, image.group or group
-    return ListedImage(domain, label, image.path, client, part, image.at, image.name, group)
-
-
-@lru_cache(maxsize=4096)
-def _meanings(fields: tuple[tuple[str, str], ...]) -> tuple[str, str, str | None, Part | None, str]:
-    """The class, domain, client, part and group. Many images have the same fields. Raises ValueError."""
-    names = {field: _valid_name(text) for field, text in fields}
-    domain = names.get("domain", names.get("owner", NO_DOMAIN))
-    return _class_name(names), domain, names.get("owner"), part_named(names.get("split", "")), names.get("group", "")
-
-
-def _class_name(fields: Fields) -> str:
-    return (
-        joined_names([fields.get("class", ""), fields["subclass"]])
-        if "subclass" in fields
-        else fields.get("class", "").strip()
-    )
+def class_name(fields: Fields) -> str:
+    """The class that `{class}` and `{subclass}` give together."""
+    names = [normalise_name(fields[name]) or fields[name] for name in ("class", "subclass") if name in fields]
+    return joined_names(names) if names else ""
 
 
 def joined_names(names: Sequence[str]) -> str:
@@ -166,10 +144,3 @@ def joined_names(names: Sequence[str]) -> str:
         repeats = re.match(rf"{re.escape(name)}(?![^\W_])", below, re.IGNORECASE)
         name = below if repeats else f"{name} {below}".strip()
     return name
-
-
-def _valid_name(text: str) -> str:
-    try:
-        return _LABEL.validate_python(text)
-    except ValidationError:
-        raise ValueError(f"the name {text!r} is not valid text") from None

@@ -7,9 +7,10 @@ from pathlib import Path
 
 from quorate.schemas.names import reading
 from quorate.workers.data.disjoint_sets import DisjointSets
+from quorate.workers.data.findings import Finding, note
 from quorate.workers.data.images import Images
+from quorate.workers.data.reading.cells import id_key
 from quorate.workers.data.reading.dicom_files import NEVER_DICOM, tags_of
-from quorate.workers.data.reading.group_rules import value_of
 from quorate.workers.pixels.dicom import _Tags
 
 __all__ = ["NEVER_DICOM", "PLACEHOLDER", "PatientFinder", "patient_of", "with_patients"]
@@ -24,7 +25,7 @@ _NO_ID = (
 )
 
 _ANONYMOUS = frozenset({"", "anon", "anonym", "anonymous", "anonymised", "anonymized"})
-"""What `value_of` gives for ids that name nobody."""
+"""What `id_key` gives for ids that name nobody."""
 
 
 def with_patients(images: Images) -> Images:
@@ -38,13 +39,13 @@ def with_patients(images: Images) -> Images:
     unknown = [i for i, tags in enumerate(files) if tags and not (patients[i] or studies[i])]
     if len(unknown) > 1 and not images.groups:
         warning = PLACEHOLDER if any(ids[i] for i in unknown) else _NO_ID.format(len(unknown))
-        images = replace(images, warnings=(*images.warnings, warning))
+        images = images.with_findings(Finding("no patient ids", warning))
     if not any(patients) and not any(studies):
         return images
     keys = [list(filter(None, own)) for own in zip(patients, images.groups or patients, studies, strict=True)]
     sets = DisjointSets((own[0], key) for own in keys for key in own[1:])
     groups = tuple(sets.root(own[0]) if own else "" for own in keys)
-    return replace(images, groups=groups, notes=(*images.notes, *_notes(patients, studies)))
+    return replace(images, groups=groups).with_findings(*(note("DICOM", text) for text in _notes(patients, studies)))
 
 
 class PatientFinder:
@@ -83,7 +84,7 @@ def patient_of(path: Path) -> str:
 
 
 def _names_somebody(tags: _Tags) -> bool:
-    return value_of(tags.patient) not in _ANONYMOUS
+    return id_key(tags.patient) not in _ANONYMOUS
 
 
 def _two_of_each(files: Iterable[_Tags]) -> list[_Tags]:

@@ -1,14 +1,10 @@
-"""Finds the files that the cells of a table mean: by their paths, or by their names under a root."""
+"""Finds the files that the cells of a table name by their paths."""
 
 import os
 import unicodedata
-from collections.abc import Sequence
 from pathlib import Path
 
 from quorate.infra.formats.safe_csv import without_marks
-from quorate.workers.data.reading.image_index import ImageIndex
-from quorate.workers.data.reading.other_sources import refuse_url
-from quorate.workers.data.reading.path_patterns import Fields
 
 
 class TablePaths:
@@ -50,19 +46,3 @@ def _without_dots(folder: str) -> str:
         return plain if os.path.samefile(plain, folder) else os.path.realpath(folder)
     except OSError:
         return os.path.realpath(folder) if os.path.isdir(folder) else plain
-
-
-class TableFiles:
-    """Finds the images of one table. fields: what the table's own path says. index: the images under a root."""
-
-    def __init__(self, table: Path, fields: Fields, index: ImageIndex | None) -> None:
-        self.paths, self._fields, self._index = TablePaths(table.parent), fields, index
-
-    def find(self, text: str, at: str, folders: Sequence[str] = ()) -> tuple[Path, Fields]:
-        """The file that a cell means, whether it exists or not, and what paths say about it. Raises DataError."""
-        text = self._index.completed(text, folders) if self._index and folders else text
-        if self._index and (found := self._index.find(text, self._fields, at)):
-            return self._index.files[found], {**self._index.images[found], **self._fields}
-        if "://" in text:
-            refuse_url(text, at)
-        return self._index.root / text if self._index else self.paths.find(text), self._fields

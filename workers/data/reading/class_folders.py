@@ -1,13 +1,12 @@
-"""Images in folders: in any layout, or else in `<root>/<domain>/<class>/<file>`, with or without domains and a split.
+"""Finds images in the usual folders, `<root>/<domain>/<class>/<file>`, with or without domains and a split.
 
-Without a layout, names decide which folders are domains, parts of a split and classes.
+Names decide which folders are domains, parts of a split and classes.
 """
 
 import os
 import re
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import replace
 from pathlib import Path
 from typing import NamedTuple
 from unicodedata import normalize
@@ -17,29 +16,18 @@ from pydantic import PositiveInt, TypeAdapter, ValidationError
 from quorate.schemas.base import Frozen, Label, Name
 from quorate.schemas.collected_errors import ErrorCollector
 from quorate.schemas.errors import DataError
-from quorate.schemas.names import matching_name, normalise_name
-from quorate.schemas.validation_errors import shorten, suggestion
+from quorate.schemas.names import normalise_name
+from quorate.schemas.validation_errors import shorten
 from quorate.workers.data.images import (
     NO_DOMAIN,
-    Images,
     ListedImage,
-    OnUnreadable,
     Part,
-    build_images,
-    check_files,
-    listing_order,
-    without_garbage_collection,
 )
-from quorate.workers.data.reading.dicom_files import without_extras
-from quorate.workers.data.reading.field_roles import FieldRoles
-from quorate.workers.data.reading.file_tree import FileTree, excluded_notes, folder_entries, is_folder
-from quorate.workers.data.reading.group_rules import Rules, with_groups
-from quorate.workers.data.reading.layouts import Listing, list_layout, with_split, with_split_lists
+from quorate.workers.data.reading.file_tree import FileTree, excluded_files, folder_entries, is_folder
+from quorate.workers.data.reading.layouts import FoundImages
 from quorate.workers.data.reading.other_sources import refuse_other_source
-from quorate.workers.data.reading.part_names import part_named as part_named  # noqa: PLC0414  plugins import it from here
-from quorate.workers.data.reading.path_patterns import Exclusions
-from quorate.workers.data.reading.patients import with_patients
-from quorate.workers.data.train_test_split import complete_split
+from quorate.workers.data.reading.part_names import part_named
+from quorate.workers.data.reading.path_patterns import Exclusions, Fields
 from quorate.workers.pixels.decoding import SUFFIXES
 from quorate.workers.pixels.folder_walk import SIDE_FILES, SYSTEM_FILES
 from quorate.workers.pixels.image_files import is_image
@@ -56,51 +44,14 @@ class Expected(Frozen):
     images: dict[Name, PositiveInt] = {}
 
 
-@without_garbage_collection()
-def read_folders(
-    root: Path,
-    places: Mapping[str, Sequence[str]] | None,
-    classes: Mapping[str, str],
-    expected: Expected | None,
-    on_unreadable: OnUnreadable = "fail",
-    *,
-    layout: Sequence[str] = (),
-    exclude: Sequence[str] = (),
-    split_lists: str | None = None,
-    groups: Rules = (),
-    roles: FieldRoles | None = None,
-) -> Images:
-    """The images in the class folders under a root, sorted by domain, class and file name (ImageFolder's order).
-
-    places: where under the root each domain may lie; the first place that exists counts. null: every folder is a
-    domain, unless the folders are called train, val and test. Those are kept as the split, above or below the domains.
-    classes: names of classes whose folders are called otherwise. on_unreadable: `fail` reads the beginning of each
-    file, so a damaged rest shows when the image is used; `skip` decodes each file, and leaves it out if that fails.
-    layout, exclude, split_lists: path patterns for the images, for what to leave out, and for lists with the split.
-    Raises DataError: before any file is read for missing domains, for images at the wrong level and for what is not as
-    expected; then for a file that is not an image, unless it is skipped.
-    """
-    listing = list_layout(root, layout, exclude) if layout else list_class_folders(root, places, expected, exclude)
-    if split_lists:
-        listing = with_split_lists(listing, root, split_lists)
-    listing = roles.applied_to(listing, root) if roles else listing
-    listed = _renamed(listing.images, classes)
-    _refuse_split_as_classes(listed)
-    if expected is not None:
-        _refuse_unexpected(root, listed, expected)
-    listed, extras = without_extras(listed)
-    images = replace(build_images(*check_files(listed, root, on_unreadable)), warnings=listing.warnings)
-    images = replace(images, ignored=listing.ignored, notes=(*listing.notes, *extras), splits=listing.splits)
-    images = with_patients(with_groups(images, groups, root))
-    if layout or split_lists:
-        return with_split(images, listing.parts)
-    return complete_split(images, listing.parts) if listing.parts else images
-
-
-def list_class_folders(
+def find_in_class_folders(
     root: Path, places: Mapping[str, Sequence[str]] | None, expected: Expected | None, exclude: Sequence[str]
-) -> Listing:
-    """The images of `read_folders` without a layout. Opens no image. Raises DataError."""
+) -> FoundImages:
+    """The images in the class folders under a root. Opens no image. Raises DataError.
+
+    places: where under the root each domain may lie; the first place that exists counts. None: every folder is a
+    domain, unless the folders are called train, val and test. Those are kept as the split, above or below the domains.
+    """
     refuse_other_source(root)
     scan = FolderScan(root, exclude)
     folders = scan.find(root) if places is None else scan.find_in_domains(_domain_folders(root, places, expected))
@@ -109,9 +60,14 @@ def list_class_folders(
         raise DataError(f"{root}: the folder of domain {empty[0]} contains no images", hint=LAYOUT)
     if not listed:
         raise DataError(f"{root} contains no images", hint=LAYOUT)
-    notes = tuple(excluded_notes(root, sorted(scan.excluded)))
-    warnings = FileTree(root, others=sorted(scan.others)).warnings()
-    return Listing(listed, scan.parts, notes, len(scan.ignored), tuple(map(normalise_name, scan.ambiguous)), warnings)
+    start = os.path.join(root, "")
+    images = {str(image.path).removeprefix(start).replace(os.sep, "/"): _placeholders(image) for image in listed}
+    findings = excluded_files(root, sorted(scan.excluded)) + FileTree(root, others=sorted(scan.others)).warnings()
+    return FoundImages(images, scan.parts, findings, len(scan.ignored), tuple(map(normalise_name, scan.ambiguous)))
+
+
+def _placeholders(image: ListedImage) -> Fields:
+    return {"class": image.label, "domain": image.domain, "split": image.part or ""}
 
 
 class ClassFolders(NamedTuple):
@@ -277,24 +233,13 @@ def _refuse_invalid_name(folder: Path) -> None:
         raise DataError(message, hint="rename it") from None
 
 
-def _refuse_split_as_classes(listed: Sequence[ListedImage]) -> None:
+def refuse_split_as_classes(listed: Sequence[ListedImage]) -> None:
     """Refuse classes that are all named like parts of a split, as in `images/train` and `images/val`."""
     folders = {image.label: image.path.parent for image in listed}
     if len(folders) > 1 and all(map(part_named, folders)):
         parts = f"{' and '.join(sorted(folders))} are parts of a split"
         message = f"{min(folders.values())} contains images without classes: {parts}"
         raise DataError(message, hint=f"{LAYOUT}, or list the images in a table")
-
-
-def _renamed(listed: Sequence[ListedImage], classes: Mapping[str, str]) -> list[ListedImage]:
-    """The images with the given names for classes, sorted. Raises DataError for a name that no folder has."""
-    labels = {image.label for image in listed}
-    names = {folder: name for key, name in classes.items() if (folder := matching_name(key, labels))}
-    for key, name in classes.items():
-        if not (matching_name(key, labels) or matching_name(name, labels)):  # a folder may have the new name already
-            raise DataError(f"classes: there is no class folder {key!r}", hint=suggestion(key, sorted(labels)))
-    renamed = [image._replace(label=names[image.label]) if image.label in names else image for image in listed]
-    return sorted(renamed, key=listing_order if os.name == "posix" else lambda image: image[:3])  # Windows ignores case
 
 
 def _domain_folders(root: Path, places: Mapping[str, Sequence[str]], expected: Expected | None) -> dict[str, Path]:
@@ -316,7 +261,7 @@ def _existing(root: Path, place: str) -> Path | None:
     return next((root / other for form in ("NFC", "NFD") if is_folder(root / (other := normalize(form, place)))), None)
 
 
-def _refuse_unexpected(root: Path, listed: Sequence[ListedImage], expected: Expected) -> None:
+def refuse_unexpected(root: Path, listed: Sequence[ListedImage], expected: Expected) -> None:
     """Refuse other numbers of images or classes than expected. Raises DataError."""
     images = Counter(image.domain for image in listed)
     wrong = [f"{d} has {images[d]} images, not {n}" for d, n in expected.images.items() if images[d] != n]

@@ -1,0 +1,166 @@
+"""Builds the `Images` of a recipe: renames classes, checks the files, and completes the groups and the split."""
+
+import os
+import shlex
+from collections.abc import Iterator
+from dataclasses import replace
+from pathlib import Path
+
+from quorate.schemas.errors import DataError
+from quorate.schemas.names import matching_name
+from quorate.schemas.validation_errors import suggestion
+from quorate.workers.data.findings import Finding, examples, note
+from quorate.workers.data.images import (
+    Images,
+    ListedImage,
+    OnUnreadable,
+    build_images,
+    check_files,
+    listing_order,
+    without_garbage_collection,
+)
+from quorate.workers.data.reading.cells import CHOICES, id_key
+from quorate.workers.data.reading.class_folders import refuse_split_as_classes, refuse_unexpected
+from quorate.workers.data.reading.dicom_files import without_extras
+from quorate.workers.data.reading.fields import MAIN, field_text
+from quorate.workers.data.reading.group_ids import check_ids
+from quorate.workers.data.reading.group_rules import with_groups
+from quorate.workers.data.reading.image_texts import build_with_texts
+from quorate.workers.data.reading.join import JoinedTable
+from quorate.workers.data.reading.layouts import with_split
+from quorate.workers.data.reading.patients import with_patients
+from quorate.workers.data.reading.recipe import OBJECTIVES, Recipe
+from quorate.workers.data.reading.rows import ImageRows
+from quorate.workers.data.reading.tables import TableFile, is_group_name, plain
+from quorate.workers.data.train_test_split import PARTS, complete_split
+
+
+@without_garbage_collection()
+def load_images(recipe: Recipe) -> Images:
+    """The images of a recipe, sorted by domain, class and path (ImageFolder's order). Raises DataError."""
+    rows = ImageRows(recipe)
+    listed = _listed(rows)
+    images = replace(_checked(listed, rows), ignored=rows.found.ignored, splits=rows.found.splits)
+    ids = images.groups
+    folder = rows.main.files[0].text.file.parent if rows.main and not recipe.root else rows.fields.index.root
+    images = with_patients(with_groups(images, recipe.groups, folder))
+    if ids and len(recipe.roles.get("group", ())) < 2:
+        images = images.with_findings(*check_ids(ids, images.groups, _fix_for_ids(recipe)))
+    if rows.main:
+        images = images.with_findings(*_unused_parts(rows, rows.main), *_ungrouped(images, recipe, rows.main))
+    return _with_whole_split(images, rows)
+
+
+def read_folder(root: Path, on_unreadable: OnUnreadable = "fail") -> Images:
+    """The images of `<root>/<domain>/<class>/<file>`. Raises DataError."""
+    return load_images(Recipe(root=root, on_unreadable=on_unreadable))
+
+
+def _listed(rows: ImageRows) -> list[ListedImage]:
+    """An entry for each label of each image that is used."""
+    names = _new_names({label for row in rows.used.values() for label in row.labels}, rows.recipe)
+    listed = []
+    for row in rows.used.values():
+        path = rows.fields.index.root / row.path
+        at = rows.main.rows[row.path][0].at if rows.main else ""
+        for label in row.labels or [""]:
+            name = names.get(label, label)
+            listed.append(ListedImage(row.domain, name, path, row.owner or None, row.split, at, group=row.group))
+    return listed
+
+
+def _new_names(labels: set[str], recipe: Recipe) -> dict[str, str]:
+    """The new name of each label that `classes` renames. Raises DataError for a key that is not a label."""
+    names = {}
+    for key, name in recipe.classes.items():
+        spellings = (matching_name(text, labels) for text in (key, f"{key}.0", key.removesuffix(".0")))
+        if label := next(filter(None, spellings), None):
+            names[label] = name
+        elif not matching_name(name, labels):  # the data may have the new name already
+            problem = f"{key!r} is not a label" if recipe.file else f"there is no class folder {key!r}"
+            raise DataError(f"{recipe.file or recipe.root}: classes: {problem}", hint=suggestion(key, sorted(labels)))
+    return names
+
+
+def _checked(listed: list[ListedImage], rows: ImageRows) -> Images:
+    """The images whose files can be read. Raises DataError."""
+    recipe = rows.recipe
+    source = recipe.file or rows.fields.index.root
+    if not recipe.file:
+        listed.sort(key=listing_order if os.name == "posix" else lambda image: image[:3])  # Windows ignores case
+        refuse_split_as_classes(listed)
+    elif recipe.on_unreadable == "fail" and len(listed) > 1 and not any(os.path.lexists(own.path) for own in listed):
+        message = f"{listed[0].at}there is no {listed[0].path}, and the next rows name no files either"
+        raise DataError(message, hint="set data.params.root to the folder with the images: they are then found by name")
+    if recipe.expect:
+        refuse_unexpected(source, listed, recipe.expect)
+    listed, extras = without_extras(listed)
+    if recipe.target == "class":
+        readable, skipped = check_files(listed, source, recipe.on_unreadable)
+        if recipe.file:
+            readable, skipped = sorted(readable, key=listing_order), sorted(skipped)
+        images = build_images(readable, skipped)
+    else:
+        images = build_with_texts(listed, OBJECTIVES[recipe.target], source, recipe.on_unreadable)
+    return images.with_findings(*rows.findings, *extras, *_lists_as_classes(images))
+
+
+def _with_whole_split(images: Images, rows: ImageRows) -> Images:
+    recipe, names = rows.recipe, rows.split_names
+    if not names or (recipe.old and recipe.old.keeps_split):
+        return images
+    if recipe.has_usual_folders and not recipe.split_lists:
+        return complete_split(images, names)
+    present = set(images.parts if recipe.file else PARTS)
+    return with_split(images, {name: part for name, part in names.items() if part in present})
+
+
+def _fix_for_ids(recipe: Recipe) -> str:
+    if recipe.old and recipe.old.group:
+        return f"for new runs, move `group: {field_text(recipe.old.group, recipe.tables)}` from `columns` to `roles`"
+    return "if so, rename these folders or files"
+
+
+def _lists_as_classes(images: Images) -> Iterator[Finding]:
+    if lists := list(filter(CHOICES.fullmatch, images.classes)):
+        text = f"lists of several choices are read as one class each: {examples(lists)}"
+        yield Finding("lists as classes", text, "give that column the role `labels`", "add --column labels=NAME")
+
+
+def unused_columns(file: TableFile, recipe: Recipe) -> list[str]:
+    """The titles of the main table's columns that have no role."""
+    used = [column.title for column in recipe.columns if column.table == MAIN]
+    return file.unused_columns([*recipe.tables[MAIN].key, *used])
+
+
+def _unused_parts(rows: ImageRows, main: JoinedTable) -> Iterator[Finding]:
+    """Notes on the columns and rows of the main table that add nothing."""
+    for file in main.files:
+        if titles := unused_columns(file, rows.recipe):
+            yield note("ignored columns", f"ignored columns of {file.text.file}: {', '.join(titles)}")
+        if lacking := [title for title in rows.recipe.flags if plain(title) not in file.columns]:
+            text = f"{file.text.file} has no column {', '.join(lacking)}, so none of its images has that label"
+            yield note("lacking labels", text)
+    further = ((path, row) for path in rows.used for row in main.rows[path][1:])
+    repeated = [path for path, row in further if row.table is main.rows[path][0].table]
+    if repeated and rows.recipe.target == "class":
+        yield note("repeated rows", f"left out (a repeated row): {examples(repeated)}")
+
+
+def _ungrouped(images: Images, recipe: Recipe, main: JoinedTable) -> Iterator[Finding]:
+    """A warning if the column of the groups has gaps, or seems to be overlooked."""
+    if recipe.main_column("group") or (recipe.old and recipe.old.group):
+        if alone := images.groups.count("") if images.groups else len(images):
+            text = f"{alone:,} of the images have no group, so each is split on its own"
+            yield Finding("no group", text, "fill in the column")
+        return
+    file = main.files[0]
+    for title in () if images.groups else filter(is_group_name, unused_columns(file, recipe)):
+        name = plain(title)
+        ids = list(filter(None, (id_key(row.cell(name)) for row in file.rows())))
+        if len(set(ids)) < len(ids):
+            text = f"the column {title!r} seems to name a patient, part or video"
+            fix = f"keep them together with `roles: {{group: {title}}}`"
+            option = f"keep them together with --role {shlex.quote(f'group={title}')}"
+            yield Finding("unused groups", f"{text}, whose images may now be both trained and tested on", fix, option)
+            return

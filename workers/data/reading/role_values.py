@@ -1,0 +1,128 @@
+"""Reads the values of a field for a role, and names the cells that are not understood."""
+
+from collections.abc import Callable, Container, Mapping, Sequence
+from functools import cache, partial
+from itertools import chain
+from typing import NamedTuple
+
+from quorate.schemas.errors import DataError
+from quorate.schemas.names import reading
+from quorate.workers.data.findings import Finding
+from quorate.workers.data.reading.cells import MISSING, NO_LABEL, cell_values, parse_flag, valid_name
+from quorate.workers.data.reading.field_values import FieldValues
+from quorate.workers.data.reading.fields import MAIN, Column, Flags, Placeholder, Source
+from quorate.workers.data.reading.part_names import parts_of
+from quorate.workers.data.reading.recipe import Recipe
+from quorate.workers.data.reading.tables import RowErrors, TableRow, plain
+
+Values = Sequence[str] | None
+"""What a field says about one image; None if it says nothing."""
+
+ANNOTATOR = "annotator"
+"""The column in which Label Studio says who has labelled a row."""
+
+
+class RoleValues:
+    """Reads the fields of a recipe. errors: the wrong cells for which the table is refused. findings: on the others.
+
+    disputed: the images to which different annotators have given different labels.
+    """
+
+    def __init__(self, recipe: Recipe, fields: FieldValues) -> None:
+        self._recipe, self._fields = recipe, fields
+        self._parse = cache(partial(cell_values, separator=recipe.separator))
+        self.errors: RowErrors = []
+        self.findings: list[Finding] = []
+        self.disputed: set[str] = set()
+
+    def is_strict(self, role: str, field: Source) -> bool:
+        """Whether a wrong cell refuses the table. Otherwise only its image is left out."""
+        if self._recipe.old and (isinstance(field, Flags) or field == self._recipe.old.group):
+            return True
+        return bool(self._recipe.main_column(role)) and (role != "split" or self._recipe.old is not None)
+
+    def read(self, role: str, field: Source, wanted: Container[str]) -> Sequence[Values]:
+        """The values of each image. wanted: the images whose wrong values matter. Raises DataError."""
+        parse = self._parser(role, field)
+        if not isinstance(field, Column | Flags):
+            pairs = zip(self._fields.index.images, self._fields.all_of(field), strict=True)
+            return [(self._of_path(path, own, parse) if path in wanted else own) or None for path, own in pairs]
+        is_strict = self.is_strict(role, field)
+        if isinstance(field, Flags):
+            read = partial(_flags_in, names={plain(title): title for title in field.titles}, is_one_hot=role == "class")
+        else:
+            read = partial(_cell_in, name=plain(field.title), parse=parse, is_strict=is_strict)
+        results = self._fields.from_rows(field, partial(_merge_rows, read=read, may_be_empty=role == "labels"))
+        errors: RowErrors = []
+        for path, result in zip(self._fields.index.images, results, strict=True):
+            errors += result.errors if path in wanted else ()
+            if result.is_disputed and role in ("class", "labels"):
+                self.disputed.add(path)
+        if is_strict:
+            self.errors += errors
+        elif errors:
+            self.findings.append(_unknown_cells(errors))
+        return [result.values for result in results]
+
+    def _parser(self, role: str, field: Source) -> Callable[[str], Sequence[str]]:
+        if role == "split" and not self.is_strict(role, field):
+            parts = parts_of(set(chain(*self._fields.all_of(field))))
+            if isinstance(field, Column):
+                return lambda cell: self._parse(role, parts.get(cell, cell))
+            return lambda name: [parts[name]] if name in parts else []
+        if isinstance(field, Column) or role == "labels":
+            return partial(self._parse, role)
+        has_side_tables = bool(self._recipe.tables.keys() - {MAIN})
+        skipped = NO_LABEL if role == "class" and has_side_tables and not isinstance(field, Placeholder) else ()
+        return cache(lambda name: [] if name in skipped else [valid_name(name)])
+
+    def _of_path(self, path: str, names: Sequence[str], parse: Callable[[str], Sequence[str]]) -> Sequence[str]:
+        try:
+            return parse(names[0]) if len(names) == 1 else sorted({value for name in names for value in parse(name)})
+        except DataError as e:
+            raise DataError(f"{self._fields.index.root / path}: {e.message}", hint=e.hint) from None
+
+
+class _Merged(NamedTuple):
+    values: Values
+    errors: Sequence[tuple[TableRow, DataError]]
+    is_disputed: bool
+
+
+def _merge_rows(rows: Sequence[TableRow], read: Callable[[TableRow], Sequence[str]], *, may_be_empty: bool) -> _Merged:
+    """What the rows of one image say together."""
+    answers, errors = dict[str, list[str]](), []
+    for row in rows:
+        try:
+            values = read(row)
+        except DataError as e:
+            errors.append((row, e.with_traceback(None)))
+            continue
+        if values or may_be_empty:
+            answers.setdefault(row.cell(ANNOTATOR), []).extend(values)
+    is_disputed = len(answers) > 1 and len({frozenset(map(reading, own)) for own in answers.values()}) > 1
+    return _Merged(tuple(dict.fromkeys(chain(*answers.values()))) if answers else None, errors or (), is_disputed)
+
+
+def _cell_in(row: TableRow, name: str, parse: Callable[[str], Sequence[str]], *, is_strict: bool) -> Sequence[str]:
+    cell = row.cell(name)
+    if is_strict and not cell and row.table.columns.get(name, 0) >= len(row.cells):
+        raise row.wrong_width()
+    is_missing = not cell or (cell in MISSING and cell in NO_LABEL)
+    return () if is_missing and not is_strict else parse(cell)
+
+
+def _flags_in(row: TableRow, names: Mapping[str, str], *, is_one_hot: bool) -> Sequence[str]:
+    """The titles of the columns that have a 1. Tools write only the classes that occur in a table."""
+    present = (name for name in names if name in row.table.columns)
+    labels = [names[name] for name in present if parse_flag(row.cell(name), names[name], "")]
+    if is_one_hot and len(labels) != 1:
+        raise DataError(f"{len(labels)} of the label_columns have a 1", hint="with one_hot, each row needs exactly one")
+    return labels
+
+
+def _unknown_cells(errors: RowErrors) -> Finding:
+    row, error = errors[0]
+    others = len({id(own) for own, _ in errors}) - 1
+    rest = f", nor are {others:,} more with such a cell" if others else ""
+    return Finding("unknown cells", f"{row.at}{error.message}, so that row is not used{rest}", error.hint)
