@@ -41,6 +41,7 @@ DOUBTS = {
     "rows for other folders": "fit only other folders and are not used",
     "rows for one folder": "fit several folders, but count only for the one that its path names",
     "rows for two folders": "fit images in its own folder and in another, and count for both",
+    "other extensions": "have another extension than their images, and need `any_extension: true`",
 }
 
 
@@ -57,6 +58,7 @@ class JoinedTable:
         self.rows: dict[str, list[TableRow]] = {}
         self.errors: RowErrors = []
         self.doubts = defaultdict[str, list[str]](list)
+        self._pattern = ""
         self._key_names = list(map(plain, join.key))
         self._images_by_value = defaultdict[str, list[str]](list)
         for path, value in zip(index.images, values, strict=False):
@@ -64,6 +66,7 @@ class JoinedTable:
 
     def read(self, pattern: str) -> Self:
         """Open and add the tables with this path from the root. Raises DataError."""
+        self._pattern = pattern
         files = self.join.files(self._index.root, pattern)
         self.add([open_by_key(file, fields, self.join, self._is_known) for file, fields in files.items()])
         raise_row_errors(self.errors)
@@ -74,8 +77,9 @@ class JoinedTable:
         self.files += files
         keyed = [(file, self._rows_by_key(file)) for file in files]
         has_exact = any(self._candidates(key, file.fields) for file, rows in keyed for key in rows)
+        any_extension = self.join.any_extension or not (has_exact or self._kind == "side")
         for file, rows in keyed:
-            for key, paths in self._images(file, rows, any_extension=self.join.any_extension or not has_exact):
+            for key, paths in self._images(file, rows, any_extension=any_extension):
                 for path in paths:  # the images of one key share their list
                     self.rows[path] = [*self.rows[path], *rows[key]] if path in self.rows else rows[key]
         if self._kind == "side" and not self.join.matches:
@@ -92,8 +96,9 @@ class JoinedTable:
                 titles.setdefault(plain(title), title if counts[plain(title)] == 1 else "")
         return list(filter(None, titles.values()))
 
-    def findings(self, name: str) -> Iterator[Finding]:
-        """Warnings on the rows that may not have found the right images. name: that of the table."""
+    def findings(self) -> Iterator[Finding]:
+        """Warnings on the rows that may not have found the right images."""
+        name = self._pattern or self.files[0].text.file.name
         for kind, keys in self.doubts.items():
             yield Finding(kind, f"{name}: {len(keys):,} of its rows {DOUBTS[kind]}, such as {keys[0]}")
 
@@ -162,10 +167,11 @@ class JoinedTable:
     ) -> Iterable[tuple[str, Sequence[str]]]:
         """Each key of a table with the images that it means."""
         found = {key: self._candidates(key, file.fields) for key in rows}
-        if any_extension and self._index.images and not self.join.matches:
-            taken = set(chain(*found.values()))
-            for key in [key for key in rows if not found[key] and not os.path.lexists(self._index.root / key)]:
-                found[key] = [path for path in self._candidates(stem(key), file.fields) if path not in taken]
+        converted = dict(self._converted(found, file)) if self._index.images and not self.join.matches else {}
+        if any_extension:
+            found |= converted
+        elif converted:
+            self.doubts["other extensions"] += converted
         if self._kind != "side":
             return self._single_images(file, rows, found)
         if self.join.matches and not PATH_FIELD.fullmatch(self.join.matches):
@@ -173,6 +179,14 @@ class JoinedTable:
         in_folder = of_own_folder(found, file.text.file, self._index.root, file.fields)
         in_part = of_own_part(in_folder, file.text.file, self._index.root, file.fields)
         return self._likely_images(file, found, in_folder, in_part)
+
+    def _converted(self, found: ImagesByKey, file: TableFile) -> Iterator[tuple[str, list[str]]]:
+        """The keys that name no file, each with the images that only differ in the extension and have no row."""
+        taken = set(chain(*found.values()))
+        for key in (key for key in found if not found[key]):
+            paths = [path for path in self._candidates(stem(key), file.fields) if path not in taken]
+            if paths and not os.path.lexists(self._index.root / key):
+                yield key, paths
 
     def _likely_images(
         self, file: TableFile, found: ImagesByKey, in_folder: ImagesByKey, in_part: ImagesByKey

@@ -67,9 +67,10 @@ class ImageRows:
         self._read_split()
         self._read_groups()
         raise_row_errors(self._values.errors)
-        self.findings += self._values.findings
-        for name, table in self.fields.tables.items():
-            self.findings += table.findings(name)
+        self.findings += self._table_findings()
+
+    def _table_findings(self) -> list[Finding]:
+        return [*self._values.findings, *(own for table in self.fields.tables.values() for own in table.findings())]
 
     def _check_main_table(self) -> None:
         if not self.main:
@@ -267,7 +268,7 @@ class ImageRows:
         """Raise DataError if no image is left. Wrong cells are the likelier cause, so they come first."""
         if not self.used:
             raise_row_errors(self._values.errors)
-            raise DataError("; ".join([message, *(own.text for own in self._values.findings)]), hint=hint)
+            raise DataError("; ".join([message, *(own.text for own in self._table_findings())]), hint=hint)
 
 
 def _check_end(files: Sequence[TableFile], title: str, *, has_lists: bool) -> None:

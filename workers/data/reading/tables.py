@@ -34,7 +34,7 @@ class Join(Frozen):
 
     matches: the field that has these keys or numbers; None if the last key names an image, and others its folders.
     skip_tables: the paths from the root of files that the pattern matches, but that are not read.
-    any_extension: `7.dcm` also names `7.png`, unless another row does. This always holds if no row names an image.
+    any_extension: `7.dcm` also names `7.png`, unless another row does.
     """
 
     key: Annotated[tuple[str, ...], BeforeValidator(as_tuple)] = ()
