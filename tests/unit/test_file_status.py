@@ -19,11 +19,11 @@ from quorate.orchestrator.reports.run_catalog import RunCatalog
 from quorate.orchestrator.storage._deletion import has_result, result_folders, stored_keys, unfinished_runs
 from quorate.schemas.errors import BlobError, DataError
 from quorate.workers.data.reading.file_tree import is_folder
-from quorate.workers.data.reading.class_folders import read_folders
 from quorate.workers.governance._run_files import private_state
 from quorate.workers.governance.approvals import Approvals
 from quorate.workers.governance.kept_results import KeptResults
 from tests.support.capabilities import as_nobody
+from tests.support.reading import read_data
 
 HERE = Path()
 
@@ -69,7 +69,7 @@ def test_an_owner_behind_a_link_into_a_locked_folder_is_not_left_out() -> None:
 
 def test_an_owner_whose_files_have_no_extension_is_not_left_out_in_silence() -> None:
     def warnings(root: str) -> str:
-        return "".join(read_folders(Path(root), None, {}, None, layout=["{owner}/{class}/*"]).warnings)
+        return "".join(read_data("folder", root=root, layout=["{owner}/{class}/*"]).warnings)
 
     for folder in ("data/berlin/cat", "data/berlin/dog", "data/rome/cat"):
         os.makedirs(folder)
@@ -84,7 +84,7 @@ def test_an_owner_whose_files_have_no_extension_is_not_left_out_in_silence() -> 
             warnings("data/rome")
     Path("data/paris").symlink_to("unmounted/paris")
     assert "data/paris: a broken link" in warnings("data")
-    assert "data/paris: a broken link" in read_folders(Path("data"), None, {}, None, exclude=["rome"]).warnings[0]
+    assert "data/paris: a broken link" in read_data("folder", root="data", exclude=["rome"]).warnings[0]
 
 
 def test_a_link_to_itself_is_refused_as_a_mistake() -> None:

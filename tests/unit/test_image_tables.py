@@ -13,9 +13,9 @@ from quorate.schemas.errors import DataError
 from quorate.schemas.experiment import Data
 from quorate.workers.data.images import NO_DOMAIN, read_folder
 from quorate.workers.data.owners import Owners, read_owners
-from quorate.workers.data.reading.image_tables import read_table
 from quorate.workers.pixels.decoding import MAX_FILE_SIZE
 from quorate.workers.plugins import load
+from tests.support.reading import read_table
 from tests.support.toys import paint, table
 from tests.support.workbooks import workbook
 
@@ -98,7 +98,7 @@ def test_labels_may_be_given_names(root: Path) -> None:
     file = _file(root, "path,label\na/1.png,0\na/2.png,1\na/3.png,1.0\n")
     images = read_table(file, classes={"0": "cat", "1": "ant"})
     assert (images.classes, images.labels.tolist()) == (("ant", "cat"), [0, 0, 1])
-    with pytest.raises(DataError, match=r"classes: '2' is not a label \(there are: 0, 1, 1.0\)"):
+    with pytest.raises(DataError, match=r"classes: '2' is not a label \(there are: 0, 1\)"):
         read_table(file, classes={"2": "dog"})
 
 
@@ -231,7 +231,7 @@ WRONG = {
     "path,label,domain\na/1.png,cat,\u202eevil\n": "row 2: domain ",
     'path,label\n"a/1.png,cat\na/2.png,ant\n': "row 2: a quotation mark opens a cell here, and none closes it",
     'path,label\n"a/1.png"x,cat\n': "row 2: this is not CSV",
-    'path,label\na/1.png,"cat\na/2.png,ant"\n': "row 2: label 'cat\\na/2.png,ant' is not the name of a class; a",
+    'path,label\na/1.png,"cat\na/2.png,ant"\n': "row 2: a quotation mark opens a cell here that also contains",
     "path,label\na/1.png," + 200_000 * "x" + "\n": "row 2: this is not CSV: field larger",
     "path,label\na/1.png," + 300 * "x" + "\n": "row 2: label 'xxx",
     "path,label\n" + 300 * "x" + ".png,cat\n": "row 2: path 'xxx",

@@ -137,7 +137,7 @@ def test_check_suggests_a_column_of_patients_and_a_column_called_group_is_not_us
     photos("{c}{p}{i}.png")
     table("t.csv", "path,label,patient_id", "{c}{p}{i}.png,{c},{p}")
     experiment = {"data": {"name": "csv", "params": {"file": "t.csv"}}, "model": "tests.support.toys:ToyBackbone"}
-    assert "`columns: {group: patient_id}`" in str(quorate.check(experiment, method="fedavg").warnings)
+    assert "`roles: {group: patient_id}`" in str(quorate.check(experiment, method="fedavg").warnings)
     grouped = read("csv", file="t.csv", columns={"group": "patient_id"})
     assert (len(set(grouped.groups)), grouped.warnings) == (6, ())
     table("t.csv", "path,label,group", "{c}{p}{i}.png,{c},control")

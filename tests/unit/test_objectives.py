@@ -55,7 +55,7 @@ def test_impossible_counts_of_a_label_are_refused(images, taken, right):
 @pytest.mark.parametrize("cell", ["('bag', 'hat')", "{'bag', 'hat'}", "{bag,hat}", "()"])
 def test_tuples_and_sets_do_not_become_classes(cell):
     from quorate.schemas.errors import DataError
-    from quorate.workers.data.reading.image_texts import split_labels
+    from quorate.workers.data.reading.cells import split_labels
 
     with pytest.raises(DataError, match="is a tuple or a set"):
         split_labels(cell, None, "")

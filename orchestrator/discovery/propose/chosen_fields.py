@@ -12,6 +12,7 @@ from quorate.orchestrator.discovery.propose.tables import JOINED_NAME
 from quorate.orchestrator.discovery.reading import ROLES
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.validation_errors import suggestion
+from quorate.workers.data.reading.cells import MARKS, MAYBE_MISSING, MISSING
 from quorate.workers.data.reading.fields import MAIN, Column, Selection, Source, combine
 from quorate.workers.data.reading.neighbours import NeighbourRule
 from quorate.workers.data.reading.part_names import parts_of
@@ -85,10 +86,16 @@ class ChosenFields:
             raise ConfigError(
                 f"--role {role}={name} needs some values of that field", hint=f"write {example}, for example"
             )
-        values = {value.removesuffix(".0") for field in chosen.columns for value in field.counts}
-        if role == "class" and len(chosen.columns) > 1 and {"-1"} < values <= {"-1", "0", "1"}:
-            raise DataError(f"{name}: -1 may mean no, or uncertain", hint="choose one column, or write only 0 and 1")
         return chosen
+
+    def check_flags(self) -> None:
+        """Raise DataError if columns for one class each would give classes such as `0 1 ?`."""
+        for own in (own for own in self.of("class") if len(own.columns) > 1):
+            cells = {cell: field.title for field in own.columns for cell in field.counts if cell not in MISSING}
+            odd = [cell for cell in cells if cell.lower() not in MARKS]
+            if 0 < len(odd) < len(cells) and {"-1", "-1.0", *MAYBE_MISSING}.issuperset(odd):
+                hint = "choose one column, or write only 0 and 1"
+                raise DataError(f"{cells[odd[0]]}: {odd[0]} may mean no, or uncertain", hint=hint)
 
     def _check_split(self) -> None:
         values = [value for own in self.of("split") for value in own.fields[0].counts]

@@ -75,6 +75,7 @@ class Roles:
 
     def of_folders(self, layout: Sequence[str], family: Family | None) -> Reading:
         """The reading in which other fields give the classes. layout, family: the preselected ones, for other roles."""
+        self._chosen.check_flags()
         cleared = self._not_in_paths | set(self._taken(layout))
         preselected = [without_roles(text, cleared) for text in layout]
         layout = self._layout(preselected, cleared)

@@ -5,7 +5,7 @@ import re
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
-from functools import cache
+from itertools import chain
 from pathlib import Path
 from posixpath import dirname
 
@@ -18,6 +18,7 @@ from quorate.workers.data.reading.image_index import ImageIndex
 from quorate.workers.data.reading.part_names import part_named
 from quorate.workers.data.reading.path_patterns import Fields, literal
 from quorate.workers.data.reading.table_paths import TablePaths
+from quorate.workers.data.reading.table_scope import of_own_folder, of_own_part
 
 
 @dataclass(frozen=True)
@@ -66,21 +67,22 @@ def images_of(columns: Columns, fields: Fields, index: ImageIndex) -> list[str]:
 def _matches(sheet: Sheet, fields: Fields, index: ImageIndex) -> Iterator[tuple[str, bool, str]]:
     """For each row its image, whether no other has that name, and another that fits just as well.
 
-    Of several images, that one counts whose folders are named like the table, lie beside it, or have most of its rows.
+    If the table's path leaves several images, the folder with most rows wins. The recipe then names it in a layout.
     """
-    table = Path(os.path.relpath(sheet.file, index.root)).as_posix()
-    candidates = list(_candidates(sheet.values(sheet.path), f"{dirname(table)}/", index))
-    rows_in = Counter(path.rpartition("/")[0] for found in candidates for path in found)
-
-    @cache
-    def fit(folder: str) -> tuple[int, bool, int]:
-        is_owners = fields.get("owner", "/").lower() in folder.lower().split("/")
-        is_beside = f"{folder}/".startswith(f"{dirname(table)}/") and bool(folder)
-        return is_owners + len(parts_in(table) & parts_in(folder)), is_beside, rows_in[folder]
-
-    for found in candidates:
-        path, *others = sorted(found, key=lambda own: fit(dirname(own)), reverse=True) if found[1:] else found or [""]
-        yield path, not others, next((other for other in others if fit(dirname(other)) == fit(dirname(path))), "")
+    cells = sheet.values(sheet.path)
+    folder = f"{Path(os.path.relpath(sheet.file.parent, index.root)).as_posix()}/"
+    named = dict(zip(cells, _candidates(cells, folder, index), strict=True))
+    several = {cell: paths for cell, paths in named.items() if len(paths) > 1}
+    meant = of_own_part(of_own_folder(several, sheet.file, index.root, fields), sheet.file, index.root, fields)
+    rows_in = Counter(map(dirname, chain(*named.values()) if several else ()))
+    for cell in cells:
+        if cell not in several:
+            yield "".join(named[cell]), True, ""
+            continue
+        counts = {path: rows_in[dirname(path)] for path in meant[cell] or named[cell]}
+        most = max(counts.values())
+        best = [path for path, count in counts.items() if count == most]
+        yield best[0], False, "".join(best[1:2])
 
 
 def _candidates(cells: Sequence[str], folder: str, index: ImageIndex) -> Iterator[list[str]]:

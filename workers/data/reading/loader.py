@@ -22,7 +22,7 @@ from quorate.workers.data.images import (
 from quorate.workers.data.reading.cells import CHOICES, id_key
 from quorate.workers.data.reading.class_folders import refuse_split_as_classes, refuse_unexpected
 from quorate.workers.data.reading.dicom_files import without_extras
-from quorate.workers.data.reading.fields import MAIN, field_text
+from quorate.workers.data.reading.fields import MAIN, columns_in, field_text
 from quorate.workers.data.reading.group_ids import check_ids
 from quorate.workers.data.reading.group_rules import with_groups
 from quorate.workers.data.reading.image_texts import build_with_texts
@@ -47,8 +47,8 @@ def load_images(recipe: Recipe) -> Images:
     if ids and len(recipe.roles.get("group", ())) < 2:
         images = images.with_findings(*check_ids(ids, images.groups, _fix_for_ids(recipe)))
     if rows.main:
-        images = images.with_findings(*_unused_parts(rows, rows.main), *_ungrouped(images, recipe, rows.main))
-    return _with_whole_split(images, rows)
+        images = images.with_findings(*_unused_parts(rows, rows.main))
+    return _with_whole_split(images.with_findings(*_ungrouped(images, recipe, rows.main)), rows)
 
 
 def read_folder(root: Path, on_unreadable: OnUnreadable = "fail") -> Images:
@@ -147,15 +147,18 @@ def _unused_parts(rows: ImageRows, main: JoinedTable) -> Iterator[Finding]:
         yield note("repeated rows", f"left out (a repeated row): {examples(repeated)}")
 
 
-def _ungrouped(images: Images, recipe: Recipe, main: JoinedTable) -> Iterator[Finding]:
+def _ungrouped(images: Images, recipe: Recipe, main: JoinedTable | None) -> Iterator[Finding]:
     """A warning if the column of the groups has gaps, or seems to be overlooked."""
-    if recipe.main_column("group") or (recipe.old and recipe.old.group):
+    if columns_in(*recipe.roles.get("group", ())) or (recipe.old and recipe.old.group):
         if alone := images.groups.count("") if images.groups else len(images):
             text = f"{alone:,} of the images have no group, so each is split on its own"
             yield Finding("no group", text, "fill in the column")
-        return
-    file = main.files[0]
-    for title in () if images.groups else filter(is_group_name, unused_columns(file, recipe)):
+    elif main and not images.groups:
+        yield from _unused_groups(main.files[0], recipe)
+
+
+def _unused_groups(file: TableFile, recipe: Recipe) -> Iterator[Finding]:
+    for title in filter(is_group_name, unused_columns(file, recipe)):
         name = plain(title)
         ids = list(filter(None, (id_key(row.cell(name)) for row in file.rows())))
         if len(set(ids)) < len(ids):
