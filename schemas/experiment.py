@@ -4,6 +4,7 @@
 """
 
 import operator
+import os
 import re
 from pathlib import Path
 from typing import Annotated, Literal, Self, TypeVar
@@ -44,6 +45,7 @@ class Data(Frozen):
     name: the plugin that reads the images, such as `folder` or `csv`. params: its parameters, such as `root`.
     split: how each owner's images are split 60/20/20: `stratified` by class, or by one `permutation`, as in FedCLIP's
     code. hold_out: domains that are only evaluated. partition: divides the images among owners; null is one owner.
+    corrections: the table of `quorate review`, which changes the labels of some images and leaves others out.
     """
 
     name: str = "folder"
@@ -51,6 +53,18 @@ class Data(Frozen):
     split: Literal["stratified", "permutation"] = "stratified"
     hold_out: tuple[Label, ...] = ()
     partition: Choice | None = None
+    corrections: str | None = Field(default=None, exclude_if=operator.not_)
+
+    @field_validator("corrections", mode="before")
+    @classmethod
+    def _accept_path(cls, value: object) -> object:
+        return str(value) if isinstance(value, Path) else value
+
+    def with_corrections_from(self, folder: Path) -> Self:
+        """Return the data with an absolute path of the corrections. A relative one starts at the folder."""
+        if not self.corrections:
+            return self
+        return self.model_copy(update={"corrections": str(folder / os.path.expanduser(self.corrections))})
 
 
 Fit = Literal["crop", "pad", "squash"]

@@ -3,6 +3,7 @@
 import os
 import shlex
 from collections.abc import Iterator
+from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -23,6 +24,7 @@ if TYPE_CHECKING:
     from quorate.orchestrator.discovery.labelled import Labelled
     from quorate.orchestrator.discovery.reading import Choices
     from quorate.orchestrator.use.review.checked import Progress
+    from quorate.schemas._suspect import Suspect
 
 _NOT_REPEATED = ("images", "to", "force", "pictures")
 """Parameters that the command for the corrections does not take over as they are."""
@@ -42,7 +44,7 @@ def review(images: Path, to: Path | None, force: bool, pictures: int, backbone: 
     """Find the IMAGES whose labels are probably wrong, and correct them on a page. Nothing leaves this machine.
 
     IMAGES is a folder or a table that `quorate init` reads, an experiment, or a site.yaml. With --apply, that
-    experiment or site.yaml is changed to read the corrected table; --set then applies to the training.
+    experiment or site.yaml gets the table as data.corrections; --set then applies to the training.
     """
     if not options["apply"] and (options["saved"] or options["overrides"]):
         raise ConfigError("--saved and --set work only with --apply", hint="add it, or leave them out")
@@ -58,20 +60,18 @@ def review(images: Path, to: Path | None, force: bool, pictures: int, backbone: 
     name, choices = run_name(images), take_choices(options)
     table = _table(to or Path(f"{name}-review"))
     if not (force or options["apply"]):
-        checked.check_replaceable(table)
+        guards.check_replaceable(table)
     with showing_encoding():
         labelled = read_labelled(images, choices, settings.read().cache)
-    progress = checked.progress_of(labelled, None if force else table)
+        progress = checked.progress_of(labelled, None if force else table, settings.read().cache)
     if options["apply"]:
         saved = _saved_file(table, options["saved"])
-        guards.check_unchanged(labelled, images, table, saved)
-        file = _apply(progress.labelled, images, table, saved, choices=choices, backbone=backbone)
+        file = _apply(progress, images, table, saved, choices=choices, backbone=backbone)
         _train(labelled, file, backbone, options["overrides"])
     else:
         for warning in checked.unused_corrections(progress.labelled, images, table):
             print_note(warning)
-        source = guards.digest_of(labelled)
-        doubted = _write_review(name, progress, source, table=table, pictures=pictures, backbone=backbone, force=force)
+        doubted = _write_review(name, progress, table=table, pictures=pictures, backbone=backbone, force=force)
         _print_next(progress.labelled, images, table, doubted)
 
 
@@ -111,11 +111,12 @@ def _without_own(notes: tuple[str, ...], table: Path) -> Iterator[str]:
 
 
 def _write_review(
-    name: str, progress: "Progress", source: str, *, table: Path, pictures: int, backbone: str | None, force: bool
+    name: str, progress: "Progress", *, table: Path, pictures: int, backbone: str | None, force: bool
 ) -> int:
     """Write the page and the table. Returns the number of doubted labels."""
     from quorate.orchestrator.reports.html import _review_page  # noqa: PLC0415
-    from quorate.orchestrator.use.review import corrections, guards, saved_file, suspects  # noqa: PLC0415
+    from quorate.orchestrator.use.review import guards, saved_file, suspects  # noqa: PLC0415
+    from quorate.orchestrator.use.review.corrections import path_cell  # noqa: PLC0415
 
     labelled, features = _with_features(progress.labelled, backbone, None if force else table)
     unreadable = (f"left out: {reason}" for reason in labelled.unreadable)
@@ -123,26 +124,34 @@ def _write_review(
     for note in notes:
         print_note(note)
     found, folder, page = suspects.suspects(labelled, features), table.absolute().parent, table.with_suffix(".html")
-    done = progress.places_in(labelled)
-    asked = [suspect for suspect in found if suspect.place not in done]
+    done = progress.checked.intersection(labelled.images.paths)
+    asked = [suspect for suspect in found if suspect.path not in done]
     form = _review_page.Form(
         classes=labelled.images.classes,
         has_several_labels=labelled.images.objective == "multi_label",
-        path_cell=lambda path: corrections.path_cell(path, folder),
+        path_cell=lambda path: path_cell(path, folder),
         file=f"{saved_file.stem_for(table)}.csv",
         command=_apply_command(table, is_absolute=True),
         is_site=labelled.site is not None,
         token=guards.token_for(table, is_fresh=force),
-        source=source,
     )
     _write(page, _review_page.render(name, asked, pictures, form, notes).encode(errors="replace"))
-    _write(table, corrections.table(labelled, found, folder, done, progress.left_out))
+    _write_table(replace(progress, labelled=labelled), found, table)
     doubted = sum(suspect.suspicion > 0 for suspect in asked)
     before = f", besides {len(done):,} that you have checked" if done else ""
     _say(f"a model of the other images doubts {doubted:,} of {counted(len(asked), 'label')}{before}")
     _say(f"wrote {path_text(page)}: the most suspicious images")
     _say(f"wrote {path_text(table)}: all images, the most suspicious first")
     return doubted
+
+
+def _write_table(progress: "Progress", found: list["Suspect"], table: Path) -> None:
+    from quorate.orchestrator.use.review import checked, corrections  # noqa: PLC0415
+    from quorate.workers.data.reading.review_tables import listing_of, record_file  # noqa: PLC0415
+
+    _write(table, corrections.table(progress, found, table))
+    if not checked.is_same_file(table, listing_of(progress.labelled.data)):  # else the source was not read
+        _write(record_file(table), corrections.record(progress, table))
 
 
 def _apply_command(table: Path, *, is_absolute: bool) -> str:
@@ -170,20 +179,20 @@ def _print_next(labelled: "Labelled", source: Path, table: Path, doubted: int) -
     else:
         _say("no label needs a change. If you correct any on the page anyway, save and run")
     _say(f"  {_apply_command(table, is_absolute=False)}")
-    _say(
-        f"or correct the table in a spreadsheet, and let {'site.yaml' if labelled.site else 'the experiment'} read it:"
-    )
+    reader = source.expanduser() if labelled.site or labelled.experiment else None
+    if reader and data_section.table_key(reader, table):
+        _say(f"or correct the table in a spreadsheet; {path_text(reader)} reads it")
+        return
+    _say(f"or correct the table in a spreadsheet, and add it to {'site.yaml' if labelled.site else 'the experiment'}:")
     _say("  data:")
-    for line in data_section.lines(_params(labelled, table, source if labelled.site or labelled.experiment else None)):
-        _say(f"    {line}")
+    _say(f"    {data_section.line(_path_in(reader, table))}")
 
 
-def _params(labelled: "Labelled", table: Path, reader: Path | None) -> dict[str, object]:
-    """The parameters that name the table in an experiment or a site's file, whose paths start at its own folder."""
+def _path_in(reader: Path | None, table: Path) -> str:
+    """Return the table's path in an experiment or a site's file, whose paths start at its own folder."""
     from quorate.orchestrator.use.review import corrections  # noqa: PLC0415
 
-    folder = reader.expanduser().absolute().parent if reader else Path.cwd()
-    return corrections.data_params(labelled, corrections.path_cell(table.absolute(), folder))
+    return corrections.path_cell(table.absolute(), reader.absolute().parent if reader else Path.cwd())
 
 
 def _saved_file(table: Path, named: Path | None) -> Path:
@@ -196,29 +205,38 @@ def _saved_file(table: Path, named: Path | None) -> Path:
 
 
 def _apply(
-    labelled: "Labelled", source: Path, table: Path, saved: Path, *, choices: "Choices", backbone: str | None
+    progress: "Progress", source: Path, table: Path, saved: Path, *, choices: "Choices", backbone: str | None
 ) -> Path:
     """Write the saved answers into the table, and return the file that reads it. A folder or a table gets a new one."""
-    from quorate.orchestrator.use.review import data_section, saved_file  # noqa: PLC0415
+    from quorate.orchestrator.use.review import data_section, guards, saved_file  # noqa: PLC0415
     from quorate.orchestrator.use.review.experiment_text import experiment_text  # noqa: PLC0415
+    from quorate.workers.data.reading.corrections import Corrections  # noqa: PLC0415
 
-    merged = saved_file.merged(table, saved, labelled, is_named=bool(click.get_current_context().params["saved"]))
+    labelled = progress.labelled
+    before = Corrections(progress.source, labelled.data, table)
+    guards.check_applicable(progress, before)
+    is_named = bool(click.get_current_context().params["saved"])
+    merged = saved_file.merged(before.table, saved, labelled, is_named=is_named)
     is_own = bool(labelled.site or labelled.experiment)
     file = source.expanduser() if is_own else table.with_suffix(".yaml")
-    params, is_new = _params(labelled, table, file), not exists(file)
+    path, is_new = _path_in(file, table), not exists(file)
     if is_new:
         cache = settings.read().cache
         _write(file, experiment_text(labelled, source, file, choices=choices, cache=cache, backbone=backbone).encode())
-    elif not (is_own or data_section.names_table(file, table)):
+    elif not (is_own or data_section.table_key(file, table)):
         hint = f"rename it, or name it in the place of {source}"
         raise ConfigError(f"{file} exists already, and reads other data than {table}", hint=hint)
-    data_section.replaced(file, params)  # refuses before the table changes
+    data_section.replaced(file, path)  # refuses before the table changes
     _write(table, merged.table)
     _say(f"took {path_text(saved)}: {merged.kept:,} kept, {merged.changed:,} changed, {merged.left_out:,} left out")
     _say(f"wrote them into {path_text(table)}")
-    if data_section.replace_in(file, params):
-        verb = "wrote" if is_new else "changed"
-        _say(f"{verb} {path_text(file)}: it reads that table now, and the earlier data are a comment")
+    if data_section.replace_in(file, path):
+        _say(f"{'wrote' if is_new else 'changed'} {path_text(file)}: data.corrections names that table")
+    elif not is_own:
+        _say(f"the run reads the images as {path_text(file)} says; to use other options, delete it and apply again")
+    if labelled.site and data_section.table_key(file, table) == "corrections":  # no run follows that would say it
+        for finding in Corrections(progress.source, labelled.data, table).findings():
+            print_note(finding.line())
     return file
 
 

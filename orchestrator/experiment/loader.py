@@ -69,6 +69,9 @@ def parse_experiment(document: Document, folder: Path) -> Experiment:
         params |= plugins.absolute_paths(plugin, from_here, Path.cwd())
         return plugins.absolute_paths(plugin, params, folder)
 
+    if experiment.data:
+        data = experiment.data.with_corrections_from(Path.cwd() if _is_within("data.corrections", changed) else folder)
+        experiment = experiment.model_copy(update={"data": data})
     start = Path.cwd() if "start_from" in changed else folder
     experiment = _with_private_counts(_with_inspection(_with_start(with_params(experiment, parsed), start)))
     return _with_shared_tasks(_following_plugins(following_unit(experiment), changed))

@@ -25,6 +25,7 @@ from tests.support.site_federation import command, site_in
 from tests.support.toys import paint
 
 MOVED = {"flat/amber/001.png": "flat/blue/x.png", "noisy/green/002.png": "noisy/amber/y.png"}
+AS_DATA_SET = {"name": "csv", "params": {"file": "found.csv", "columns": {"group": "group"}, "complete_split": True}}
 
 
 @pytest.fixture(autouse=True)
@@ -98,7 +99,7 @@ def test_wrong_labels_come_first_in_the_table_and_on_the_page_and_nothing_leaves
     page = Path("found.html").read_text(encoding="utf-8")
     assert re.findall(r">([\w.]+png)</small>", page) == [Path(row["path"]).name for row in rows[:5]]
     assert page.count("data:image/jpeg") == 5 and "http" not in page.replace("http-equiv", "")
-    assert {path.name for path in set(tmp_path.iterdir()) - before} == {"found.html", "found.csv"}
+    assert {path.name for path in set(tmp_path.iterdir()) - before} == {"found.html", "found.csv", "found.csv.source"}
 
 
 def test_a_patient_cannot_vouch_for_its_own_wrong_label():
@@ -160,7 +161,7 @@ def test_the_largest_classes_a_stray_label_and_an_empty_class_get_no_allowance()
 def test_the_corrected_table_trains_in_the_way_that_the_command_advises():
     rows, done = review("images")
     save([row | {"label": row["suggestion"] or row["label"]} for row in rows], delimiter=";")
-    data = advised(done) | {"partition": {"name": "iid", "params": {"clients": 3}}}
+    data = advised(done) | {"params": {"root": "images"}, "partition": {"name": "iid", "params": {"clients": 3}}}
     result = quorate.run(asked(data=data, method="logistic"), verbose=False)
     assert quorate.evaluate(result, "found.csv").accuracy == 1
     assert {Path(mistake.image).name for mistake in quorate.evaluate(result, "images").mistakes} == {"x.png", "y.png"}
@@ -177,10 +178,10 @@ def test_the_table_is_safe_in_a_spreadsheet_and_keeps_all_that_the_data_say(imag
         for i, path in enumerate(paths)
     ]
     Path("given.csv").write_text(f"path,{column},client,patient,split\n" + "".join(rows))
-    found, done = review("given.csv")
+    found, _ = review("given.csv")
     assert not [cell for row in found for cell in row.values() if re.match(r"\s*[=+\-@]|00", cell)]
     assert {Path(row["path"]).name for row in found[:2]} == {"x.png", "y.png"}
-    Path("site.yaml").write_text(yaml.safe_dump({"data": advised(done)}))
+    Path("site.yaml").write_text(yaml.safe_dump({"data": AS_DATA_SET}))
     assert described("site.yaml") == described("given.csv")
     assert "<small" in (page := Path("found.html").read_text(encoding="utf-8")) and "=1+1" in page
 
@@ -198,7 +199,9 @@ def test_no_part_of_a_name_is_a_formula_and_the_table_gives_the_name_back(images
     for separator in ",;":
         rows = csv.reader(Path("found.csv").read_text(encoding="utf-8-sig").splitlines(), delimiter=separator)
         assert not [cell for row in rows for cell in row if re.match(r'[\s"]*[=+\-@＝]', cell)]
-    Path("site.yaml").write_text(yaml.safe_dump({"data": advised(done)}))
+    Path("site.yaml").write_text(yaml.safe_dump({"data": AS_DATA_SET}))
+    assert described("site.yaml") == described("given.yaml")
+    Path("site.yaml").write_text(yaml.safe_dump({"data": advised(done) | {"params": params}}))
     assert described("site.yaml") == described("given.yaml")
 
 

@@ -14,8 +14,10 @@ import yaml
 from quorate.infra.formats.yaml_files import read_mapping
 from quorate.orchestrator.discovery.labelled import read_labelled
 from quorate.orchestrator.discovery.reading import Choices
+from quorate.orchestrator.experiment.loader import read_experiment
 from quorate.orchestrator.use.review import data_section, saved_file
 from quorate.schemas.errors import ConfigError, DataError
+from quorate.schemas.experiment import Data
 from quorate.workers.data.owners import read_owners
 from tests.support.api_experiments import TOY, asked
 from tests.support.formats import assert_recorded
@@ -52,6 +54,15 @@ def labels_of(source):
     return {os.path.relpath(path): own[0] for path, own in zip(found.images.paths, found.labels, strict=True)}
 
 
+def edit(old, new):
+    (table := Path("found.csv")).write_bytes(table.read_bytes().replace(old.encode(), new.encode()))
+
+
+def findings_of(source="site.yaml"):
+    images = read_labelled(Path(source), Choices(), Path("cache")).images
+    return {finding.kind: list(map(os.path.relpath, finding.paths)) for finding in images.findings}
+
+
 def on_the_page():
     data = re.search(r'id="data">(.*?)</script>', Path("found.html").read_text(encoding="utf-8"))[1]
     return {image["cell"] for image in json.loads(data)["images"]}
@@ -83,7 +94,7 @@ def test_a_folder_trains_with_one_command_and_a_later_round_finds_its_new_images
     save(f"{WRONG},amber\n")
     review("images", "--apply", "--set", "rounds.versions=1", "--set", f"model={TOY}")
     assert labels_of("found.yaml")[WRONG] == "amber" and Path("runs/found/report.json").exists()
-    assert data_section.names_table(Path("found.yaml"), Path("found.csv"))
+    assert data_section.table_key(Path("found.yaml"), Path("found.csv")) == "corrections"
     Path("images/flat/green/new.png").write_bytes(Path(FIRST).read_bytes())
     review("images")
     assert "images/flat/green/new.png" in on_the_page() and labels_of("found.yaml")[WRONG] == "amber"
@@ -141,8 +152,9 @@ def test_the_printed_lines_name_the_table_from_the_folder_of_the_file(file):
     file.parent.mkdir()
     file.write_text(yaml.safe_dump(values))
     said = review(str(file)).stdout
-    file.write_text(yaml.safe_dump(values | yaml.safe_load(said[said.index("  data:") :])))
-    assert labels_of(file) == labels_of("images")
+    file.write_text(yaml.safe_dump(values | {"data": data | yaml.safe_load(said[said.index("  data:") :])["data"]}))
+    edit("x.png,blue", "x.png,amber")
+    assert labels_of(file) == labels_of("images") | {WRONG: "amber"}
 
 
 @pytest.mark.parametrize(
@@ -154,12 +166,12 @@ def test_the_printed_lines_name_the_table_from_the_folder_of_the_file(file):
         "data:  # mine\n  hold_out: [a]\n  name: folder  # why\n  params: {root: old,\n    layout: ['*']}",
     ],
 )
-def test_only_the_source_of_the_data_changes_in_a_file(data):
+def test_only_the_corrections_change_in_a_file(data):
     (file := Path("mine.yaml")).write_text(f"name: mine  # first\n{data}\n# second\nmethod: logistic")
     file.chmod(0o640)
-    params = {"file": "a: b.csv", "separator": "|"}
-    assert data_section.replace_in(file, params) and not data_section.replace_in(file, params)
-    data = {"name": "csv", "params": params, "hold_out": ["a"]}
+    data = read_mapping(file)["data"] | {"corrections": "a: b.csv"}
+    for table in ("first.csv", "a: b.csv"):
+        assert data_section.replace_in(file, table) and not data_section.replace_in(file, table)
     assert read_mapping(file) == {"name": "mine", "data": data, "method": "logistic"}
     assert all(kept in file.read_text() for kept in ("# first", "\n# second", "root: old"))
     assert file.stat().st_mode & 0o777 == 0o640
@@ -191,12 +203,10 @@ def test_another_review_does_not_take_rows_or_owners_from_a_table():
     assert "not used" not in review("images").output
 
 
-def test_a_source_that_has_changed_since_the_page_is_reviewed_again():
+def test_a_source_that_has_changed_since_the_page_keeps_its_changes():
     review("site.yaml")
     saved = save(f"{WRONG},amber\n")
     Path(FIRST).rename(moved := "images/flat/blue/moved.png")
-    assert "differ from" in refusal("site.yaml", "--apply")
-    review("site.yaml", "--force")
     review("site.yaml", "--apply", "--saved", str(saved))
     assert [labels_of("site.yaml")[path] for path in (moved, WRONG)] == ["blue", "amber"]
 
@@ -241,13 +251,13 @@ def test_a_read_only_file_stays_and_a_changed_one_keeps_its_line_ends_and_option
     assert "read-only" in refusal("site.yaml", "--apply")
     file.chmod(0o644)
     review("site.yaml", "--apply")
-    assert read_mapping(file)["data"]["params"] == {"file": "found.csv", "on_unreadable": "skip"}
+    assert read_mapping(file)["data"] == yaml.safe_load(data)["data"] | {"corrections": "found.csv"}
     assert b"\n" not in file.read_bytes().replace(b"\r\n", b"")
 
 
 def test_a_file_that_reads_the_table_with_a_layout_keeps_it():
     Path("mine.yaml").write_text("data: {name: csv, params: {file: ./found.csv, layout: '*/{owner}/*/*'}}")
-    assert not data_section.replace_in(Path("mine.yaml"), {"file": "found.csv"})
+    assert not data_section.replace_in(Path("mine.yaml"), "found.csv")
 
 
 def division(source):
@@ -288,6 +298,138 @@ def test_the_table_gives_the_same_owners_groups_and_split(pattern, kind, hold_ou
     save(f"{last},{label}\n")
     review(source, "--apply")
     file = Path("found.yaml" if kind == "folder" else source)
-    assert data_section.names_table(file, Path("found.csv")) and before[:3] == counts and division(file) == before
+    assert read_mapping(file)["data"]["corrections"] == "found.csv"
+    assert before[:3] == counts and division(file) == before
     assert kind != "folder" or (TOY in file.read_text() and "siglip" not in file.read_text().lower())
     review(source)
+
+
+def test_a_run_after_a_review_uses_new_images_classes_and_owners():
+    rounds = {"versions": 1, "in_flight": 2, "quorum": 2, "floor": 1}
+    Path("mine.yaml").write_text(yaml.safe_dump(asked(method="logistic", rounds=rounds)))
+    review("mine.yaml")
+    save(f"{WRONG},amber\n{FIRST},\n")
+    review("mine.yaml", "--apply")
+    (paint(Path("later"), domains=("flat", "noisy", "striped")) / "striped").rename("images/striped")
+    Path("images/striped/green").rename("images/striped/grey")
+    expected = labels_of("site.yaml") | {WRONG: "amber"}
+    del expected[FIRST]
+    assert labels_of("mine.yaml") == expected
+    assert findings_of("mine.yaml") == {"corrected": [WRONG], "in a review": [FIRST]}
+    said = command("run", "mine.yaml", "--name", "february", "--set", "start_from=mine").output
+    assert "3 owners with 89 images, 4 classes" in said
+
+
+@pytest.mark.parametrize(
+    ("moved", "label", "kinds"),
+    [
+        ("images/noisy/blue/y.png", "amber", {"corrected", "correction moved"}),
+        ("images/flat/amber/x.png", "amber", set()),
+        ("images/flat/green/x.png", "green", {"correction outdated"}),
+        ("away.png", None, {"correction without image"}),
+    ],
+)
+def test_a_correction_follows_its_file_unless_the_source_has_a_newer_label(moved, label, kinds):
+    apply_at_site()
+    Path(WRONG).rename(moved)
+    assert labels_of("site.yaml").get(moved) == label and findings_of().keys() == kinds
+    review("site.yaml")
+    assert labels_of("site.yaml").get(moved) == label and (moved in on_the_page()) == (label == "green")
+
+
+def test_a_correction_outlasts_a_review_while_its_owner_is_away():
+    apply_at_site()
+    Path("images/flat").rename("away")
+    review("site.yaml")
+    Path("away").rename("images/flat")
+    assert findings_of() == {"corrected": [WRONG]}
+
+
+def test_a_correction_stays_with_its_picture_and_else_with_its_path():
+    apply_at_site()
+    Path(WRONG).rename(moved := "images/flat/blue/y.png")
+    Path(WRONG).write_bytes(Path(FIRST).read_bytes())
+    assert findings_of()["corrected"] == [moved]
+    Path(moved).unlink()
+    assert findings_of() == {"corrected": [WRONG], "corrected file edited": [WRONG]}
+
+
+def test_corrections_hold_if_the_images_are_mounted_elsewhere_and_classes_are_renamed():
+    apply_at_site()
+    Path("images").rename("mounted")
+    params = {"root": "mounted", "classes": {"amber": "yellow", "blue": "navy"}}
+    Path("site.yaml").write_text(yaml.safe_dump({"data": {"params": params, "corrections": "found.csv"}}))
+    labels = labels_of("site.yaml")
+    assert labels["mounted/flat/blue/x.png"] == "yellow" and set(labels.values()) == {"yellow", "navy", "green"}
+
+
+def test_several_labels_are_corrected_and_later_changes_of_the_source_count():
+    rows = "".join(f"{path},{path.parent.name};{path.parts[1]}\n" for path in Path("images").rglob("*.png"))
+    Path("own.csv").write_text(f"path,labels\n{rows}")
+    site_in(Path.cwd(), data={"name": "csv", "params": {"file": "own.csv", "separator": ";"}})
+    review("site.yaml")
+    save(f"{WRONG},amber\n{WRONG},flat\n{FIRST},\n")
+    review("site.yaml", "--apply")
+    Path("own.csv").write_text("path,labels\n" + rows.replace(f"{SECOND},green", f"{SECOND},blue"))
+    found = read_labelled(Path("site.yaml"), Choices(), Path("cache"))
+    labels = dict(zip(map(os.path.relpath, found.images.paths), found.labels, strict=True))
+    assert [labels[path] for path in (WRONG, FIRST, SECOND)] == [("amber", "flat"), (), ("blue", "noisy")]
+
+
+def test_a_spreadsheet_may_move_columns_and_a_typed_class_is_named():
+    review("site.yaml")
+    edit(f"{FIRST},green", f"{FIRST},blue.")
+    edit(f"{SECOND},green", f"{SECOND},Blue")
+    edit("path,label", "Path,LABEL")
+    lines = Path("found.csv").read_text("utf-8-sig").splitlines()
+    Path("found.csv").write_text("".join(";".join(line.split(",")[::-1]) + "\n" for line in lines))
+    save(f"{WRONG},amber\n")
+    assert "'blue.'" in review("site.yaml", "--apply").stderr and "correction adds class" in findings_of()
+    assert [labels_of("site.yaml")[path] for path in (WRONG, FIRST, SECOND)] == ["amber", "blue.", "blue"]
+
+
+def test_an_older_table_does_not_replace_newer_corrections():
+    review("site.yaml", "--to", "older")
+    apply_at_site()
+    assert "found.csv" in refusal("site.yaml", "--to", "older", "--apply", "--saved", str(save(f"{FIRST},blue\n")))
+
+
+def test_a_table_that_replaced_its_source_keeps_its_rows_and_names_the_images_that_it_misses():
+    rows = "".join(
+        f"{path},{label},,0,\n" for path, label in (labels_of("images") | {WRONG: "amber", FIRST: ""}).items()
+    )
+    Path("found.csv").write_text(f"path,label,suggestion,suspicion,checked\n{rows}")
+    site_in(Path.cwd(), data={"name": "csv", "params": {"file": "found.csv"}})
+    before = labels_of("site.yaml")
+    assert "not in the review" not in findings_of()
+    paint(Path("images"), domains=("striped",))
+    assert "misses 30" in review("site.yaml").stderr
+    assert labels_of("site.yaml") == before and len(findings_of()["not in the review"]) == 30
+    site_in(Path.cwd(), data={"params": {"root": "images"}, "corrections": "found.csv"})
+    assert len(labels_of("site.yaml")) == 89 and labels_of("site.yaml").items() > before.items()
+    assert findings_of()["correction unchecked"] == [WRONG]
+
+
+@pytest.mark.parametrize(
+    ("name", "text"),
+    [
+        ("found.csv", "file,class\n"),
+        ("found.csv", f"path,labels\n{WRONG},amber\n"),
+        ("found.csv", f"path,label\n{WRONG},amber\n{WRONG},green\n"),
+        ("found.csv", f"path,label\n{WRONG}"),
+        ("found.csv.source", '{"separator": "|", "ima'),
+    ],
+)
+def test_damaged_corrections_are_refused(name, text):
+    Path("found.csv").write_text(f"path,label\n{WRONG},amber\n")
+    site_in(Path.cwd(), data={"params": {"root": "images"}, "corrections": "found.csv"})
+    assert findings_of() == {"corrected": [WRONG]}
+    Path(name).write_text(text)
+    with pytest.raises(DataError, match=name):
+        labels_of("site.yaml")
+
+
+def test_the_key_is_stored_only_if_it_is_set_and_an_override_starts_at_the_current_folder():
+    assert "corrections" not in Data().model_dump_json()
+    (file := Path("images/mine.yaml")).write_text(yaml.safe_dump(asked()))
+    assert read_experiment(file, ["data.corrections=a.csv"]).data.corrections == os.path.abspath("a.csv")

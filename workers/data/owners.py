@@ -22,6 +22,8 @@ from quorate.workers.data.image_contents import with_contents
 from quorate.workers.data.image_copies import with_copies
 from quorate.workers.data.images import NO_DOMAIN, Images, Indices, Part
 from quorate.workers.data.owner_names import owner_names
+from quorate.workers.data.reading.corrections import Corrections
+from quorate.workers.data.reading.review_tables import unlisted_images
 from quorate.workers.data.train_test_split import (
     Parts,
     all_for_testing,
@@ -70,7 +72,7 @@ class Owner:
 class Owners:
     """All owners in one place (the pool, or a site), by name.
 
-    skipped: files left out because they cannot be read. ignored, notes, objective: as in Images.
+    skipped: files left out because they cannot be read. ignored, notes, objective, warnings: as in Images.
     """
 
     clients: dict[str, Owner]
@@ -80,6 +82,7 @@ class Owners:
     ignored: int = 0
     notes: tuple[str, ...] = ()
     objective: Objective = "single_label"
+    warnings: tuple[str, ...] = ()
 
     @cached_property
     def _owners_per_group(self) -> dict[str, int]:
@@ -135,11 +138,12 @@ def read_owners(data: Data, *, seed: int, cache: Path, site: str | None = None) 
 
 
 def read_images(data: Data, cache: Path) -> Images:
-    """The images that a data set holds now. Raises DataError, PluginError."""
+    """Read the images that a data set holds now, and apply its corrections. Raises DataError, PluginError."""
     images: Images = load("quorate.workers.datasets", Choice(name=data.name, params=data.params)).images(cache)
     if not len(images):
         raise DataError(f"data set {data.name} is empty")
-    return images
+    images = images.with_findings(*unlisted_images(data, images.paths))
+    return Corrections(images, data, Path(data.corrections)).applied() if data.corrections else images
 
 
 def owners_of(
@@ -176,6 +180,7 @@ def owners_of(
         ignored=images.ignored,
         notes=images.notes,
         objective=images.objective,
+        warnings=images.warnings,
     )
     return _with_whole_units(owners, images, mine | held, seed) if _has_units(images, data) else owners
 

@@ -64,7 +64,7 @@ def read_site(path: Path) -> SiteData:
         partition = Choice(name=partition.name, params=typed)
         load("quorate.workers.partitions", partition, allowed=site.plugins)
     data = site.data.model_copy(update={"params": params, "partition": partition})
-    return site.model_copy(update={"data": data})
+    return site.model_copy(update={"data": data.with_corrections_from(folder)})
 
 
 def _check_policy(policy: Policy, document: Document) -> None:

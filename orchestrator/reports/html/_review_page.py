@@ -31,7 +31,7 @@ class Form:
     """What a person can answer, and where it goes.
 
     path_cell: an image as the table names it. file: the name under which the page saves. command: takes that file.
-    token: under which the browser keeps the answers. source: a digest of the reviewed data.
+    token: under which the browser keeps the answers.
     """
 
     classes: Sequence[str]
@@ -41,7 +41,6 @@ class Form:
     command: str
     is_site: bool
     token: str = ""
-    source: str = ""
 
 
 def render(name: str, suspects: Sequence[Suspect], shown: int, form: Form, notes: Sequence[str]) -> str:
@@ -81,8 +80,8 @@ def _data(suspects: Sequence[Suspect], form: Form) -> dict[str, object]:
         for suspect in suspects
     ]
     classes = [{"name": plain(name), "cell": _cell(name)} for name in form.classes]
-    marks: dict[str, object] = {"token": form.token, "source": form.source}
-    return marks | {
+    return {
+        "token": form.token,
         "file": form.file,
         "hasSeveralLabels": form.has_several_labels,
         "classes": classes,

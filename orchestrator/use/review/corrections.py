@@ -1,49 +1,67 @@
-"""The table to correct. It lists all images with their owners, groups and split, so it can replace their data set."""
+"""Writes the table to correct, with the owners, groups and split of all images, and the record of their source."""
 
 import os
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 
 from quorate.infra.file_status import resolve
-from quorate.infra.formats.safe_csv import BYTE_ORDER_MARK, Cell, csv_line
+from quorate.infra.formats.safe_csv import BYTE_ORDER_MARK, Cell, csv_line, without_marks
 from quorate.orchestrator.discovery.labelled import Labelled
+from quorate.orchestrator.use.review.checked import Progress
+from quorate.orchestrator.use.review.data_section import table_key
 from quorate.schemas._suspect import Suspect
+from quorate.schemas.base import canonical
 from quorate.schemas.errors import DataError
+from quorate.workers.data.image_contents import with_contents
 from quorate.workers.data.images import NO_DOMAIN
 from quorate.workers.data.owners import _with_split_or_domains
-
-SEPARATORS = "|;,~^"
-"""Between several labels: the first that no label contains."""
-
-CHECKED = "checked"
-"""The column that says `yes` where a person has looked. A table has it only after the first corrections."""
-
-OWN_COLUMNS = {"path", "label", "labels", "suggestion", "suspicion", "domain", "client", "group", "split", CHECKED}
+from quorate.workers.data.reading.corrections import labels_of
+from quorate.workers.data.reading.review_tables import CHECKED, Original, Row, SourceRecord, separator_for
 
 
-def table(
-    labelled: Labelled,
-    suspects: Sequence[Suspect],
-    folder: Path,
-    checked: Collection[int] = (),
-    left_out: Sequence[Path] = (),
-) -> bytes:
-    """The CSV file, with the most suspicious image first. Its paths start at this folder.
-
-    checked: the places of the images that a person has checked. left_out: files that a person has given no label.
-    """
-    columns, separator = dict(_columns(labelled)), separator_of(labelled)
-    if checked or left_out:
-        columns[CHECKED] = ["yes" * (place in checked) for place in range(len(labelled.images))]
+def table(progress: Progress, suspects: Sequence[Suspect], file: Path) -> bytes:
+    """Return the CSV file, with the most suspicious image first."""
+    labelled, checked, folder = progress.labelled, progress.checked, file.absolute().parent
+    columns, separator = dict(_columns(labelled)), _separator(progress)
+    carried = list(_carried_rows(progress, file))
+    if checked or carried:
+        columns[CHECKED] = ["yes" * (path in checked) for path in labelled.images.paths]
     rows: list[list[Cell]] = [["path", _label_column(labelled), "suggestion", "suspicion", *columns]]
     for suspect in suspects:
-        suggestion = "" if suspect.place in checked else _suggestion(suspect, separator)
+        suggestion = "" if suspect.path in checked else _suggestion(suspect, separator)
         names = [values[suspect.place] for values in columns.values()]
         rows.append(
             [path_cell(suspect.path, folder), separator.join(suspect.labels), suggestion, suspect.points, *names]
         )
-    rows += [[path_cell(path, folder), *[""] * (len(rows[0]) - 2), "yes"] for path in left_out]
+    empty = [""] * (len(rows[0]) - 3)
+    rows += [[path_cell(path, folder), separator.join(row.labels), *empty, "yes"] for path, row in carried]
     return encoded(rows)
+
+
+def record(progress: Progress, file: Path) -> bytes:
+    """Return the SourceRecord of the table in this file."""
+    source, folder = with_contents(progress.source), file.absolute().parent
+    originals = {path: row.original for path, row in _carried_rows(progress, file) if row.original}
+    originals.update(zip(source.paths, map(Original, source.contents, labels_of(source)), strict=True))
+    cells = (without_marks(path_cell(path, folder)).encode(errors="backslashreplace").decode() for path in originals)
+    images = dict(zip(cells, originals.values(), strict=True))
+    return canonical(SourceRecord(separator=_separator(progress), images=images))
+
+
+def _carried_rows(progress: Progress, file: Path) -> Iterator[tuple[Path, Row]]:
+    """Yield the earlier rows of images that are left out, and corrections whose images may come back.
+
+    A table that may be read as a data set loses the latter, because a missing file would stop its runs.
+    """
+    earlier, present = progress.earlier, set(progress.labelled.images.paths)
+    if earlier is None:
+        return
+    is_overlay = progress.labelled.data.corrections or table_key(file.with_suffix(".yaml"), file) == "corrections"
+    for row in earlier.table.rows:
+        path = progress.source.paths[earlier.places[row]] if row in earlier.places else row.path
+        is_left_out = "label" in earlier.table.header and not row.labels
+        if path not in present and (is_left_out or (is_overlay and row.is_correction)):
+            yield path, row
 
 
 def encoded(rows: Iterable[Iterable[Cell]]) -> bytes:
@@ -52,29 +70,15 @@ def encoded(rows: Iterable[Iterable[Cell]]) -> bytes:
     return text.encode(errors="backslashreplace")
 
 
-def data_params(labelled: Labelled, file: str) -> dict[str, object]:
-    """The parameters with which the data set `csv` reads the table."""
-    params: dict[str, object] = {"file": file}
-    if labelled.images.groups:
-        params["columns"] = {"group": "group"}
-    if labelled.images.objective == "multi_label":
-        params["separator"] = separator_of(labelled)
-    if labelled.images.is_val_added:
-        params["complete_split"] = True
-    if "on_unreadable" in labelled.data.params:
-        params["on_unreadable"] = labelled.data.params["on_unreadable"]
-    return params
-
-
 def _label_column(labelled: Labelled) -> str:
     return "labels" if labelled.images.objective == "multi_label" else "label"
 
 
-def separator_of(labelled: Labelled) -> str:
-    """What stands between several labels. A table that is written again keeps its separator."""
-    used = set("".join(labelled.images.classes))
-    preferred = sorted(SEPARATORS, key=lambda separator: separator != labelled.data.params.get("separator"))
-    return next((separator for separator in preferred if separator not in used), "\n")
+def _separator(progress: Progress) -> str:
+    classes, earlier = progress.labelled.images.classes, progress.earlier
+    if earlier and earlier.table.separator not in "".join(classes):
+        return earlier.table.separator
+    return separator_for(classes, progress.labelled.data)
 
 
 def _columns(labelled: Labelled) -> Mapping[str, Sequence[str]]:

@@ -19,7 +19,7 @@ from quorate.workers.data._opened_once import remembering_files
 def experiment_text(
     labelled: Labelled, source: Path, file: Path, *, choices: Choices, cache: Path, backbone: str | None
 ) -> str:
-    """The text of the new file, which still reads the source. Raises ConfigError, DataError."""
+    """The text of the new file, still without the corrections. Raises ConfigError, DataError."""
     path = Path(os.path.abspath(source.expanduser()))
     if decide(path, choices, cache).trial.data != labelled.data:
         hint = f"write an experiment with `quorate init {source}`, and review that"

@@ -11,15 +11,15 @@ import re
 from collections import Counter
 from contextlib import suppress
 from dataclasses import dataclass
+from itertools import zip_longest
 from pathlib import Path
 
 from quorate.infra.file_status import exists, is_file, resolve
-from quorate.infra.formats.safe_csv import without_marks
 from quorate.orchestrator.discovery.labelled import Labelled
-from quorate.orchestrator.use.review.checked import Row, file_key, labels_in, read_rows
-from quorate.orchestrator.use.review.corrections import CHECKED, encoded, path_cell, separator_of
+from quorate.orchestrator.formatting import path_text
+from quorate.orchestrator.use.review.corrections import encoded
 from quorate.schemas.errors import ConfigError, DataError
-from quorate.workers.data.reading.image_tables import parse_cell
+from quorate.workers.data.reading.review_tables import CHECKED, ReviewTable, read_review
 
 
 @dataclass(frozen=True)
@@ -52,43 +52,44 @@ def newest(table: Path) -> Path:
     raise ConfigError(what, hint=f"press Save on {page}, or name the file with --saved")
 
 
-def merged(table: Path, saved: Path, labelled: Labelled, *, is_named: bool) -> Merged:
+def merged(table: ReviewTable, saved: Path, labelled: Labelled, *, is_named: bool) -> Merged:
     """The table with the saved answers, and otherwise as it is. Raises DataError.
 
     is_named: whether the user has named the saved file. Otherwise it cannot change a checked row.
     """
-    header, rows = read_rows(table, table.parent)
-    answers, counts = _answers(saved, table, rows, labelled), Counter[str]()
-    added, separator = [] if CHECKED in header else [CHECKED], separator_of(labelled)
-    lines = [[*header, *added]]
-    for row in rows:
-        cells = [path_cell(row.path, table.absolute().parent), *map(without_marks, row.cells[1:]), *[""] * len(added)]
-        if (labels := answers.get(file_key(row.path))) is not None:
-            is_kept = labels == set(labels_in(row, labelled))
-            if cells[lines[0].index(CHECKED)] and not (is_kept or is_named):
+    answers, counts = _answers(saved, table, labelled), Counter[str]()
+    added = [] if CHECKED in table.header else [CHECKED]
+    header = [*table.header, *added]
+    lines = [header]
+    for row in table.rows:
+        changes = {}
+        if (labels := answers.get(row.key)) is not None:
+            is_kept = labels == set(row.labels)
+            if row.is_checked and not (is_kept or is_named):
                 hint = f"take back that answer on the page and save again; to overrule the table, add --saved {saved}"
-                raise DataError(f"{row.at}{row.cells[0]} has another label in {saved.name}", hint=hint)
-            is_left_out = not labels and header[1] == "label"
+                raise DataError(f"{row.at}{path_text(row.path)} has another label in {saved.name}", hint=hint)
+            is_left_out = not labels and "label" in header
             counts["left out" if is_left_out else "kept" if is_kept else "changed"] += 1
-            cells[1], cells[lines[0].index(CHECKED)] = separator.join(sorted(labels)), "yes"
-            if "suggestion" in header:
-                cells[header.index("suggestion")] = ""
-        lines.append(cells)
+            cell = table.separator.join(sorted(labels))
+            changes = {"label": cell, "labels": cell, "suggestion": "", CHECKED: "yes"}
+        lines.append([changes.get(name, old) for name, old in zip_longest(header, row.cells, fillvalue="")])
     return Merged(encoded(lines), counts["kept"], counts["changed"], counts["left out"])
 
 
-def _answers(saved: Path, table: Path, rows: list[Row], labelled: Labelled) -> dict[str, set[str]]:
+def _answers(saved: Path, table: ReviewTable, labelled: Labelled) -> dict[str, set[str]]:
     """The labels of each checked file. Raises DataError."""
-    header, given = read_rows(saved, table.parent)
-    if header != ["path", "label"] or not given:
+    given = read_review(saved, table.separator, table.file.parent)
+    if given.header != ["path", "label"] or not given.rows:
         raise DataError(f"{saved} has no answers from the page of a review", hint="name the file that Save writes")
-    listed, answers = {file_key(row.path) for row in rows}, dict[str, set[str]]()
-    for row in given:
-        if file_key(row.path) not in listed:
-            raise DataError(f"{row.at}{table} has no row for {row.cells[0]}", hint="is the file from another review?")
-        labels = answers.setdefault(file_key(row.path), set())
-        labels.update([parse_cell("label", row.cells[1], row.at)] if row.cells[1] else [])
-        if not labels <= set(labelled.images.classes):
+    listed, answers = {row.key for row in table.rows}, dict[str, set[str]]()
+    classes = set(labelled.images.classes).union(*(row.labels for row in table.rows))
+    for row in given.rows:
+        if row.key not in listed:
+            hint = "is the file from another review?"
+            raise DataError(f"{row.at}{table.file} has no row for {row.cells[0]}", hint=hint)
+        labels = answers.setdefault(row.key, set())
+        labels.update(row.labels)
+        if not labels <= classes:
             raise DataError(f"{row.at}{row.cells[1]!r} is not a class of the images", hint="save on the page again")
         if len(labels) > 1 and labelled.images.objective == "single_label":
             raise DataError(f"{row.at}{row.cells[0]} has a second label", hint="save on the page again")
