@@ -12,7 +12,6 @@ from unicodedata import normalize
 
 import numpy as np
 import pytest
-import yaml
 
 from quorate.orchestrator.discovery.propose.fields import PathFields
 from quorate.orchestrator.discovery.propose.groups import SUBJECT_PATTERNS
@@ -21,6 +20,7 @@ from quorate.orchestrator.use.predicting.group_names import by_pattern
 from quorate.schemas.errors import DataError
 from quorate.schemas.experiment import Data
 from quorate.workers.data.owners import read_images
+from quorate.workers.data.reading.review_tables import review_columns
 from tests.support.capabilities import needs_case
 from tests.support.layouts import expand, found, photos, table, texts
 from tests.support.scans import scans
@@ -103,8 +103,9 @@ def assert_review_agrees(labels, patients, words):
     assert done.exit_code == 0, (done.output, done.exception)
     with open("found.csv", encoding="utf-8-sig", newline="") as file:
         assert len(list(csv.DictReader(file))) == len(labels)
-    advised = yaml.safe_load(done.stdout[done.stdout.index("  data:") :])["data"]
-    assert described(read_images(Data(**advised), Path("cache"))) == (labels, patients)
+    columns = {"group": "group"} if "group" in review_columns(Path("found.csv")) else {}
+    params = {"file": "found.csv", "columns": columns}
+    assert described(read_images(Data(name="csv", params=params), Path("cache"))) == (labels, patients)
 
 
 def assert_all_agree(run, *words, per=(), images=IMAGES, patients=PATIENTS):
