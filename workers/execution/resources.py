@@ -5,6 +5,7 @@ the data are the site's own, whatever an experiment names.
 """
 
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import TypeVar, cast
@@ -131,6 +132,13 @@ class Resources:
     def owners_in(self, task: Task) -> Owners:
         """The owners here, as they were when the task's run began. Raises DataError, PluginError, ConfigError."""
         return self._owners_of(self.read_setting(task.setting), task.run)
+
+    def data_warnings(self, task: Task) -> list[str]:
+        """Return the warnings on the pool's data, for the orchestrator. A site only logs its own."""
+        if self.site is None:
+            with suppress(ConfigError, DataError):  # a task that needs the images reports it
+                return [text.encode(errors="backslashreplace").decode() for text in self.owners_in(task).warnings]
+        return []
 
     def owners(self, experiment: Experiment, run: str = "", *, refresh: bool = False) -> Owners:
         """The owners in a run that starts from no other. refresh: it begins now, so read the data again.

@@ -70,6 +70,8 @@ class RunData:
         found = _with_leaks(changes, self._splitter.owners(images, record)) if has_units else changes
         if self._records is None:
             return record, found
+        for warning in images.warnings:  # they name files and patients, so they stay at the site
+            log.warning("the data may be misread", reason=warning)
         if found and found != changes:  # these numbers stay at the site
             counts = found.model_dump(include={"copied", "grouped", "not_tested"})
             log.warning("test images have copies or groups in training; `quorate check` says more", **counts)
@@ -86,7 +88,7 @@ class RunData:
             hint = "give all workers of the site the same folder `private`"
             raise ConfigError(f"this worker lacks the record of the split of run {self._run}", hint=hint)
         images = self._listed(refresh=False)
-        owners = self._splitter.owners(images, record)
+        owners = replace(self._splitter.owners(images, record), warnings=images.warnings)
         owners.check_objective(self._setting.experiment.objective)
         check_units(self._setting.experiment, owners, self._site)
         return owners, ImageTracker(images, self._read)

@@ -322,7 +322,8 @@ class Worker:
         state = method.init(setting)
         if state.server:
             raise ConfigError(f"{type(method).__name__} starts with server tensors, which version 0 cannot hold")
-        data, later = write_state(state, verdict.warnings), self._training_upload(state, setting, method)
+        warnings = [*self._resources.data_warnings(task), *verdict.warnings]
+        data, later = write_state(state, warnings), self._training_upload(state, setting, method)
         return TaskOutput(outputs={"state": self._blobs.upload(task.outputs["state"], data, later)[0]})
 
     def _encode(self, task: Task, setting: Setting, method: Method) -> TaskOutput:
