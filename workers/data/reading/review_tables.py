@@ -18,8 +18,7 @@ from quorate.schemas.base import Frozen
 from quorate.schemas.errors import DataError
 from quorate.schemas.experiment import Data
 from quorate.workers.data.findings import Finding
-from quorate.workers.data.reading.image_tables import parse_cell
-from quorate.workers.data.reading.image_texts import split_labels
+from quorate.workers.data.reading.cells import parse_cell, split_labels
 from quorate.workers.data.reading.table_paths import TablePaths
 from quorate.workers.pixels import folder_walk
 from quorate.workers.pixels.decoding import counts_as_image
