@@ -11,8 +11,8 @@ import torch
 
 from benchmarks import markdown
 from quorate.infra import logs, settings
-from quorate.orchestrator.discovery.labelled import Labelled, read_labelled
 from quorate.orchestrator.discovery.reading import Choices
+from quorate.orchestrator.use.labelled.source import Labelled, read_labelled
 from quorate.orchestrator.use.review import suspects
 
 CHANGED, LOOKED_AT, RARE = 0.05, 0.1, 20

@@ -106,7 +106,7 @@ def _for_images(images: Path, to: Path | None, choices: "Choices", *, force: boo
 
 
 def _with_unused_corrections(proposal: "Proposal", images: Path) -> "Proposal":
-    from quorate.orchestrator.discovery.labelled import Labelled  # noqa: PLC0415
+    from quorate.orchestrator.use.labelled.source import Labelled  # noqa: PLC0415
     from quorate.orchestrator.use.review.checked import unused_corrections  # noqa: PLC0415
 
     if not (proposal.confirmation and proposal.owners.classes):

@@ -21,8 +21,8 @@ from quorate.schemas.errors import ConfigError
 if TYPE_CHECKING:
     import torch
 
-    from quorate.orchestrator.discovery.labelled import Labelled
     from quorate.orchestrator.discovery.reading import Choices
+    from quorate.orchestrator.use.labelled.source import Labelled
     from quorate.orchestrator.use.review.checked import Progress
     from quorate.schemas._suspect import Suspect
 
@@ -51,9 +51,9 @@ def review(images: Path, to: Path | None, force: bool, pictures: int, backbone: 
     if options["apply"] and force:
         raise ConfigError("--force would discard the corrections that --apply takes", hint="leave one of them out")
     print_starting(None)
-    from quorate.orchestrator.discovery.labelled import read_labelled  # noqa: PLC0415
     from quorate.orchestrator.discovery.show.new_experiment import run_name  # noqa: PLC0415
     from quorate.orchestrator.monitoring._encoding_status import showing_encoding  # noqa: PLC0415
+    from quorate.orchestrator.use.labelled.source import read_labelled  # noqa: PLC0415
     from quorate.orchestrator.use.review import checked, guards  # noqa: PLC0415
 
     logs.setup("error")

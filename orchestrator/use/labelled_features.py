@@ -5,7 +5,7 @@ from pathlib import Path
 
 import torch
 
-from quorate.orchestrator.discovery.labelled import Labelled
+from quorate.orchestrator.use.labelled.source import Labelled
 from quorate.schemas.errors import DataError
 from quorate.workers.data.features import Features
 from quorate.workers.pixels import image_files

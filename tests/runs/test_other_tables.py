@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from quorate.orchestrator.discovery.labelled import read_labelled
 from quorate.orchestrator.discovery.reading import Choices
+from quorate.orchestrator.use.labelled.source import read_labelled
 from quorate.schemas.errors import DataError
 from tests.support.api_experiments import TOY
 from tests.support.layouts import found, photos, table

@@ -6,15 +6,15 @@ from pathlib import Path
 import pytest
 
 import quorate
-from quorate.orchestrator.discovery.labelled import model_names
 from quorate.orchestrator.discovery.reading import Choices
-from quorate.orchestrator.discovery.run_choices import RunChoices
-from quorate.orchestrator.discovery.trained_reading import TrainedReading
 from quorate.orchestrator.reports._evaluation_text import next_step, result
 from quorate.orchestrator.storage import run_folder
 from quorate.orchestrator.storage.model_lookup import Wanted
 from quorate.orchestrator.use.adapting.adaptation import adapt
-from quorate.orchestrator.use.labelled_for_model import labelled_for
+from quorate.orchestrator.use.labelled.for_model import labelled_for
+from quorate.orchestrator.use.labelled.run_choices import RunChoices
+from quorate.orchestrator.use.labelled.source import model_names
+from quorate.orchestrator.use.labelled.trained_reading import TrainedReading
 from quorate.orchestrator.use.open_model import open_model
 from quorate.schemas.errors import ConfigError, DataError
 from tests.support import toys

@@ -10,16 +10,16 @@ import numpy as np
 import pytest
 import torch
 import yaml
+from quorate.workers.data.reading.image_tables import read_table
 from sklearn.linear_model import Ridge
 from sklearn.model_selection import LeaveOneGroupOut, cross_val_predict
 
 import quorate
-from quorate.orchestrator.discovery.labelled import read_labelled
 from quorate.orchestrator.discovery.reading import Choices
+from quorate.orchestrator.use.labelled.source import read_labelled
 from quorate.orchestrator.use.review import left_out_scores as ridge
 from quorate.orchestrator.use.review import suspects
 from quorate.schemas.errors import ConfigError, DataError
-from quorate.workers.data.reading.image_tables import read_table
 from tests.support.api_experiments import TOY, asked
 from tests.support.site_federation import command, site_in
 from tests.support.toys import paint

@@ -12,9 +12,9 @@ import pytest
 import yaml
 
 from quorate.infra.formats.yaml_files import read_mapping
-from quorate.orchestrator.discovery.labelled import read_labelled
 from quorate.orchestrator.discovery.reading import Choices
 from quorate.orchestrator.experiment.loader import read_experiment
+from quorate.orchestrator.use.labelled.source import read_labelled
 from quorate.orchestrator.use.review import data_section, saved_file
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.experiment import Data

@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 from pydantic import ValidationError
 
-from quorate.orchestrator.discovery.labelled import read_labelled
 from quorate.orchestrator.discovery.reading import Choices
+from quorate.orchestrator.use.labelled.source import read_labelled
 from quorate.orchestrator.use.scoring.columns import _texts
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.workers.datasets.folder import Folder

@@ -13,8 +13,8 @@ from PIL import Image, ImageOps
 
 import quorate
 from quorate.orchestrator.cli.init import init
-from quorate.orchestrator.discovery.labelled import read_labelled
 from quorate.orchestrator.discovery.reading import Choices
+from quorate.orchestrator.use.labelled.source import read_labelled
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.workers.data.reading.image_index import ImageIndex
 from tests.support.layouts import Found, found, photos, table, texts

@@ -6,14 +6,14 @@ from pathlib import Path
 
 import torch
 
-from quorate.orchestrator.discovery.labelled import Labelled, model_names
 from quorate.orchestrator.discovery.options import Option
 from quorate.orchestrator.discovery.reading import Choices
 from quorate.orchestrator.formatting import listed
 from quorate.orchestrator.storage import run_folder
 from quorate.orchestrator.use.adapting.check import checked
+from quorate.orchestrator.use.labelled.for_model import labelled_for
+from quorate.orchestrator.use.labelled.source import Labelled, model_names
 from quorate.orchestrator.use.labelled_features import readable_features
-from quorate.orchestrator.use.labelled_for_model import labelled_for
 from quorate.orchestrator.use.open_model import Opened
 from quorate.orchestrator.use.scoring.seen import record_of
 from quorate.schemas.adaptation import Adaptation

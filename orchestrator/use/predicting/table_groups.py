@@ -11,10 +11,7 @@ from quorate.infra.formats.tables import Table, open_table
 from quorate.schemas.errors import DataError
 from quorate.schemas.names import reading
 from quorate.schemas.validation_errors import shorten, suggestion
-from quorate.workers.data.reading.group_rules import stem, value_of, words
 from quorate.workers.data.reading.image_index import ImageIndex
-from quorate.workers.data.reading.image_tables import parse_cell
-from quorate.workers.data.reading.table_columns import column_indices, plain
 from quorate.workers.data.reading.table_paths import TablePaths
 
 

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 
 from quorate.infra.file_status import resolve
-from quorate.orchestrator.discovery.labelled import Labelled
+from quorate.orchestrator.use.labelled.source import Labelled
 from quorate.schemas.errors import DataError
 from quorate.workers.data.image_copies import with_copies
 from quorate.workers.data.images import Images

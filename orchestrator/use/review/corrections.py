@@ -6,7 +6,7 @@ from pathlib import Path
 
 from quorate.infra.file_status import resolve
 from quorate.infra.formats.safe_csv import BYTE_ORDER_MARK, Cell, csv_line, without_marks
-from quorate.orchestrator.discovery.labelled import Labelled
+from quorate.orchestrator.use.labelled.source import Labelled
 from quorate.orchestrator.use.review.checked import Progress
 from quorate.orchestrator.use.review.data_section import table_key
 from quorate.schemas._suspect import Suspect

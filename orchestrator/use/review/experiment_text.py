@@ -5,9 +5,9 @@ import re
 from pathlib import Path
 
 from quorate.orchestrator.discovery.decision import decide
-from quorate.orchestrator.discovery.labelled import Labelled
 from quorate.orchestrator.discovery.reading import Choices
 from quorate.orchestrator.discovery.show.new_experiment import propose, run_name
+from quorate.orchestrator.use.labelled.source import Labelled
 from quorate.orchestrator.use.review.corrections import path_cell
 from quorate.orchestrator.use.review.data_section import _flow
 from quorate.orchestrator.use.review.suspects import model_for

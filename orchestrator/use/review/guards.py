@@ -6,8 +6,8 @@ from contextlib import suppress
 from pathlib import Path
 
 from quorate.infra.file_status import exists
-from quorate.orchestrator.discovery.labelled import Labelled
 from quorate.orchestrator.formatting import counted, path_text
+from quorate.orchestrator.use.labelled.source import Labelled
 from quorate.orchestrator.use.review.checked import Progress, is_same_file
 from quorate.orchestrator.use.review.corrections import _columns
 from quorate.schemas.errors import ConfigError

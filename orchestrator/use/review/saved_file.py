@@ -15,8 +15,8 @@ from itertools import zip_longest
 from pathlib import Path
 
 from quorate.infra.file_status import exists, is_file, resolve
-from quorate.orchestrator.discovery.labelled import Labelled
 from quorate.orchestrator.formatting import path_text
+from quorate.orchestrator.use.labelled.source import Labelled
 from quorate.orchestrator.use.review.corrections import encoded
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.workers.data.reading.review_tables import CHECKED, ReviewTable, read_review

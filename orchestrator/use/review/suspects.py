@@ -10,9 +10,9 @@ import yaml
 
 from quorate.infra.formats.yaml_files import Document
 from quorate.orchestrator.discovery.check.image_shapes import choose_fit
-from quorate.orchestrator.discovery.labelled import Labelled
 from quorate.orchestrator.discovery.show.new_experiment import PARAMS, PHOTOS, _backbone
 from quorate.orchestrator.formatting import listed
+from quorate.orchestrator.use.labelled.source import Labelled
 from quorate.orchestrator.use.labelled_features import readable_features
 from quorate.orchestrator.use.review.left_out_scores import left_out_scores
 from quorate.schemas._suspect import Suspect

@@ -9,19 +9,16 @@ from pathlib import Path
 
 import numpy as np
 
-from quorate.orchestrator.discovery.labelled import Labelled
 from quorate.orchestrator.discovery.propose.columns import ROLE_NAMES
-from quorate.orchestrator.discovery.true_labels import tables_of
 from quorate.orchestrator.formatting import listed
+from quorate.orchestrator.use.labelled.source import Labelled
+from quorate.orchestrator.use.labelled.true_labels import tables_of
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.experiment import Data
 from quorate.schemas.names import normalise_name, reading
 from quorate.schemas.validation_errors import shorten
 from quorate.workers.data.owners import owners_of
 from quorate.workers.data.reading.field_values import FieldValues
-from quorate.workers.data.reading.image_tables import index_images, table_files
-from quorate.workers.data.reading.table_columns import MISSING, is_group_name, plain, whole_numbers
-from quorate.workers.data.reading.table_paths import TableFiles
 from quorate.workers.datasets.csv import Csv
 from quorate.workers.datasets.folder import Folder
 from quorate.workers.pixels._dicom_tags import tag_of

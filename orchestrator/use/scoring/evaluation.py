@@ -8,12 +8,12 @@ from typing import Any
 
 import numpy as np
 
-from quorate.orchestrator.discovery.labelled import Labelled, model_names
 from quorate.orchestrator.discovery.reading import Choices
-from quorate.orchestrator.discovery.true_labels import tables_of
 from quorate.orchestrator.formatting import listed, path_text
 from quorate.orchestrator.reports.html.file import _write
-from quorate.orchestrator.use.labelled_for_model import labelled_for
+from quorate.orchestrator.use.labelled.for_model import labelled_for
+from quorate.orchestrator.use.labelled.source import Labelled, model_names
+from quorate.orchestrator.use.labelled.true_labels import tables_of
 from quorate.orchestrator.use.open_model import Opened
 from quorate.orchestrator.use.scoring import intervals
 from quorate.orchestrator.use.scoring.columns import split_by

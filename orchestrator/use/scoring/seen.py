@@ -2,8 +2,8 @@
 
 from pathlib import Path
 
-from quorate.orchestrator.discovery.labelled import Labelled
 from quorate.orchestrator.experiment.starting_model import split_of
+from quorate.orchestrator.use.labelled.source import Labelled
 from quorate.orchestrator.use.open_model import Opened
 from quorate.schemas.splits import SplitRecord
 from quorate.workers.data.run_split import SiteRecords

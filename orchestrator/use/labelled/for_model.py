@@ -6,14 +6,14 @@ from dataclasses import replace
 from pathlib import Path
 
 from quorate.infra import settings
-from quorate.orchestrator.discovery.labelled import NO_FINDING, Labelled, model_names
 from quorate.orchestrator.discovery.options import Option
 from quorate.orchestrator.discovery.reading import Choices
-from quorate.orchestrator.discovery.run_choices import RunChoices
-from quorate.orchestrator.discovery.trained_reading import TrainedReading
 from quorate.orchestrator.experiment.starting_model import folder_of
 from quorate.orchestrator.formatting import listed
 from quorate.orchestrator.storage.journal import read_beginning
+from quorate.orchestrator.use.labelled.run_choices import RunChoices
+from quorate.orchestrator.use.labelled.source import NO_FINDING, Labelled, model_names
+from quorate.orchestrator.use.labelled.trained_reading import TrainedReading
 from quorate.orchestrator.use.open_model import Opened
 from quorate.orchestrator.use.review.checked import is_of_review, unused_corrections
 from quorate.schemas.errors import ConfigError

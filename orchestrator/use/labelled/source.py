@@ -25,8 +25,8 @@ from quorate.orchestrator.discovery.show.origins import (
     unused_tables,
     unused_tables_nearby,
 )
-from quorate.orchestrator.discovery.true_labels import check_truth, in_form, tables_of
 from quorate.orchestrator.discovery.twins import signature
+from quorate.orchestrator.use.labelled.true_labels import check_truth, in_form, tables_of
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.experiment import Data, Experiment, SiteData
 from quorate.schemas.names import matching_name, separator_variants

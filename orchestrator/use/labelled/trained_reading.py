@@ -10,11 +10,11 @@ from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
-from quorate.orchestrator.discovery.labelled import Labelled, model_names, possibly_missing, read_labelled
 from quorate.orchestrator.discovery.options import Option
 from quorate.orchestrator.discovery.reading import COLUMN_OF, Choices
-from quorate.orchestrator.discovery.run_choices import RunChoices
-from quorate.orchestrator.discovery.true_labels import ReadTable, tables_of
+from quorate.orchestrator.use.labelled.run_choices import RunChoices
+from quorate.orchestrator.use.labelled.source import Labelled, model_names, possibly_missing, read_labelled
+from quorate.orchestrator.use.labelled.true_labels import ReadTable, tables_of
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.objective import Objective
 from quorate.workers.data._opened_once import remembering_files

@@ -35,7 +35,7 @@ class ReadTable:
     """A table of a data set: its cells, and the roles of its columns."""
 
     sheet: Sheet
-    roles: ImageTable
+    roles: "ImageTable"
 
     @property
     def target(self) -> int | None:

@@ -1,0 +1,1 @@
+"""Reads the labelled images of `evaluate`, `adapt` and `review`."""
