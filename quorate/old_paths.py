@@ -71,6 +71,7 @@ IN_OTHER_FOLDERS = (
         "image_texts joined_tables layouts name_parts name_words neighbours other_sources part_names path_fields "
         "path_patterns patients table_columns table_paths table_scope unused_rows",
     ),
+    ("quorate.orchestrator.discovery", "orchestrator.use.labelled", "run_choices trained_reading true_labels"),
     ("quorate.orchestrator.export", "orchestrator.use", "_backbone_copy _open_model client_model"),
     ("quorate.workers", "workers.inference", "adapter_file classifier onnx_model"),
     ("quorate.workers.data", "workers.pixels", "bit_depth decoding decoding_processes image_files image_transform"),
@@ -168,6 +169,8 @@ MOVED = {
     "quorate.orchestrator.api.discovery._numbering": "orchestrator.discovery.doubts",
     "quorate.orchestrator.discovery.cures": "orchestrator.discovery.decision",
     "quorate.orchestrator.discovery.group_candidates": "orchestrator.discovery.side_tables",
+    "quorate.orchestrator.discovery.labelled": "orchestrator.use.labelled.source",
+    "quorate.orchestrator.use.labelled_for_model": "orchestrator.use.labelled.for_model",
     "quorate.orchestrator.discovery.numbering": "orchestrator.discovery.doubts",
     "quorate.orchestrator.cli.runner": "orchestrator.api.launcher",
     "quorate.orchestrator.engine.tasks": "orchestrator.engine.task_state",
