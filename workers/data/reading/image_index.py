@@ -106,9 +106,10 @@ class ImageIndex:
         if len(found) == 1 and found[0].split("/")[-2:-1] == folders[-1:]:
             return found  # the usual case of what follows
         shared = [shared_folders(folders, path) for path in found]
-        if not max(shared) and reading(folders[-1]) in self._folders:
+        most = max(shared)
+        if not most and reading(folders[-1]) in self._folders:
             return []  # its folder is here without it, so a file of this name elsewhere is another image
-        return [path for path, count in zip(found, shared, strict=True) if count == max(shared)]
+        return [path for path, count in zip(found, shared, strict=True) if count == most]
 
     def _are_same(self, one: str, other: str) -> bool:
         with suppress(OSError):

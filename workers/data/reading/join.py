@@ -41,6 +41,7 @@ DOUBTS = {
     "rows for other folders": "fit only other folders and are not used",
     "rows for one folder": "fit several folders, but count only for the one that its path names",
     "rows for two folders": "fit images in its own folder and in another, and count for both",
+    "rows by name alone": "name other folders than their images have, and are matched by the file name alone",
     "other extensions": "have another extension than their images, and need `any_extension: true`",
 }
 
