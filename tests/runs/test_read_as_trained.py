@@ -12,11 +12,12 @@ from quorate.orchestrator.storage import run_folder
 from quorate.orchestrator.storage.model_lookup import Wanted
 from quorate.orchestrator.use.adapting.adaptation import adapt
 from quorate.orchestrator.use.labelled.for_model import labelled_for
-from quorate.orchestrator.use.labelled.run_choices import RunChoices
 from quorate.orchestrator.use.labelled.source import model_names
-from quorate.orchestrator.use.labelled.trained_reading import TrainedReading
+from quorate.orchestrator.use.labelled.trained_reading import Trained, TrainedReading
 from quorate.orchestrator.use.open_model import open_model
 from quorate.schemas.errors import ConfigError, DataError
+from quorate.schemas.experiment import Data
+from quorate.workers.data.reading.data_params import recipe_of
 from tests.support import toys
 from tests.support.api_experiments import TOY
 from tests.support.layouts import photos, table
@@ -53,7 +54,12 @@ def _here(tmp_path, monkeypatch):
 
 
 def read(source, params, known=("cat", "dog"), objective="single_label", **choices):
-    trained, cache = RunChoices.of(params), Path("cache").absolute()
+    """params: those of the run, apart from its paths."""
+    has_table = params.keys() & {"file", "key", "columns", "label_columns"}
+    data = (
+        Data(name="csv", params={"file": "old.csv", **params}) if has_table else Data(params={"root": "old", **params})
+    )
+    trained, cache = Trained(recipe_of(data, opens_tables=False)), Path("cache").absolute()
     reading = TrainedReading(Path(source), Choices(**choices), cache, trained=trained, known=known, objective=objective)
     found = reading.read()
     return found.images, "\n".join(found.notes)

@@ -11,13 +11,15 @@ from quorate.orchestrator.discovery.reading import Choices
 from quorate.orchestrator.experiment.starting_model import folder_of
 from quorate.orchestrator.formatting import listed
 from quorate.orchestrator.storage.journal import read_beginning
-from quorate.orchestrator.use.labelled.run_choices import RunChoices
 from quorate.orchestrator.use.labelled.source import NO_FINDING, Labelled, model_names
-from quorate.orchestrator.use.labelled.trained_reading import TrainedReading
+from quorate.orchestrator.use.labelled.trained_reading import Trained, TrainedReading
 from quorate.orchestrator.use.open_model import Opened
 from quorate.orchestrator.use.review.checked import is_of_review, unused_corrections
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.events import StartedEvent, facts_of
+from quorate.schemas.experiment import Data
+from quorate.workers.data.reading.data_params import recipe_of
+from quorate.workers.data.reading.recipe import Recipe
 from quorate.workers.data.run_split import SiteRecords
 from quorate.workers.execution.site import read_site
 from quorate.workers.governance.site_file import SITE_FILE, site_here
@@ -30,11 +32,10 @@ def labelled_for(
 
     A class that only a second model has, or that was added by adapting, keeps its name.
     """
-    facts, trained = models[0].adapter.facts, _choices_of(models[0], site)
+    facts, trained = models[0].adapter.facts, _trained(models[0], site)
     further = {name for model in models for name in model.adapter.facts.classes} - set(facts.classes_of_run)
-    kept = model_names(trained.renames, list(further))
-    renames = {**trained.renames, **kept}
-    trained = replace(trained, renames=renames, is_final=not facts.adaptations)
+    renames = {**trained.recipe.classes, **model_names(trained.recipe.classes, list(further))}
+    trained = replace(trained, recipe=replace(trained.recipe, classes=renames), is_final=not facts.adaptations)
     reading = TrainedReading(
         source, choices, settings.read().cache, trained=trained, known=facts.classes, objective=facts.objective
     )
@@ -43,8 +44,8 @@ def labelled_for(
     return _without_word_for_none(found, facts.classes), reading.added
 
 
-def _choices_of(model: Opened, site_file: Path | None) -> RunChoices:
-    """Those in the journal of the model's run, or of the site here if it has taken part."""
+def _trained(model: Opened, site_file: Path | None) -> Trained:
+    """The recipe in the journal of the model's run, or that of the site here if it has taken part."""
     folder = folder_of(model.adapter, model.file)
     events = map(facts_of, read_beginning(folder) if folder else ())
     data = next((event.experiment.get("data") for event in events if isinstance(event, StartedEvent)), None)
@@ -52,11 +53,10 @@ def _choices_of(model: Opened, site_file: Path | None) -> RunChoices:
     with suppress(ConfigError):
         if not data and (site := site_here(site_file)) and SiteRecords(site.private).read(model.adapter.facts.run):
             data = read_site(Path(file)).data.model_dump(mode="json")
-    match data:
-        case {"name": "folder" | "csv", "params": dict(params)}:
-            found = replace(RunChoices.of(params), file=file)
-            return replace(found, is_known=False) if is_of_review(Path(params.get("file", ""))) else found
-    return RunChoices(is_known=bool(data))
+    with suppress(ValueError):  # no data are on record, or a later release has written them
+        recipe = recipe_of(Data.model_validate(data), opens_tables=False) or Recipe()
+        return Trained(recipe, is_known=not (recipe.file and is_of_review(recipe.file)), file=file)
+    return Trained(Recipe(), is_known=False)
 
 
 def _without_word_for_none(found: Labelled, known: Sequence[str]) -> Labelled:

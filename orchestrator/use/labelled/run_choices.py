@@ -1,85 +1,75 @@
-"""Turns the parameters of a run's data back into the options that choose its classes, owners and groups."""
+"""Names the options that would give new images the classes, owners and groups of a run's recipe."""
 
-import re
-from collections.abc import Iterator, Mapping
-from dataclasses import dataclass, field
-from typing import Any, Self
+from collections.abc import Iterator
 
 from quorate.orchestrator.discovery.options import Option
 from quorate.orchestrator.discovery.propose.layout_roles import field_in
 from quorate.orchestrator.discovery.reading import COLUMN_OF
-from quorate.workers.data.reading.group_rules import as_tuple
-from quorate.workers.data.reading.path_fields import PATH_FIELD
+from quorate.workers.data.reading.fields import MAIN, Column, Source, combine, parts_of_field
+from quorate.workers.data.reading.group_rules import TOKEN
+from quorate.workers.data.reading.name_parts import split_token
+from quorate.workers.data.reading.neighbours import NeighbourRule
+from quorate.workers.data.reading.path_fields import PATH_FIELD, Place
+from quorate.workers.data.reading.path_patterns import placeholders_in
+from quorate.workers.data.reading.recipe import Recipe
 
 
-@dataclass(frozen=True)
-class RunChoices:
-    """options: that of each role, if it needs one. renames: the new name for each old name of a class.
-
-    has_groups: also if no option stands for them. is_known: False if the name of the labels' column is not on record.
-    is_final: False if the model was adapted since, maybe with other choices. file: the site's, if it has the choices.
-    has_table: a table lists the images.
-    """
-
-    options: Mapping[str, Option] = field(default_factory=dict)
-    renames: Mapping[str, str] = field(default_factory=dict)
-    has_groups: bool = False
-    is_known: bool = True
-    has_table: bool = False
-    is_final: bool = True
-    file: str = ""
-
-    def had(self, what: Option | str) -> str:
-        """The beginning of a sentence on a choice. A site's file may have changed since the run."""
-        return f"{self.file} has {what}" if self.file else f"the run had {what}"
-
-    @classmethod
-    def of(cls, params: Mapping[str, Any]) -> Self:
-        """From the parameters of `folder` or `csv`."""
-        options = {role: option for role in ("class", "owner", "group") if (option := _option(params, role))}
-        has_groups = bool("group" in options or params.get("groups") or _columns(params, "group"))
-        is_numbered = params.get("header", True) and any(map(str.isdecimal, _columns(params, "class").values()))
-        return cls(options, params.get("classes") or {}, has_groups, not is_numbered, "file" in params)
+def fields_of(recipe: Recipe, role: str) -> list[Source]:
+    """The fields that need an option for a role. `label` needs none, and a column's number means nothing elsewhere."""
+    fields = [*recipe.roles.get(role, ()), *(recipe.roles.get("labels", ()) if role == "class" else ())]
+    fields += _other_groups(recipe) if role == "group" else ()
+    match fields:
+        case [Column(table, title), *others] if table == MAIN and title.isdecimal():
+            return others if recipe.tables[MAIN].header else [Column(MAIN, f"column{title}"), *others]
+        case [only] if only == Column(MAIN, COLUMN_OF[role]):
+            return []
+    return fields
 
 
-def _columns(params: Mapping[str, Any], role: str) -> dict[str, str]:
-    keys = ("label", "labels") if role == "class" else (COLUMN_OF[role],)
-    return {key: str(name) for key, name in (params.get("columns") or {}).items() if key in keys and name}
-
-
-def _option(params: Mapping[str, Any], role: str) -> Option | None:
-    if any(map(PATH_FIELD.fullmatch, (columns := _columns(params, role)).values())):
-        return Option(columns=columns)  # for `--role`, `name` is that of the file
-    if names := tuple(dict.fromkeys(_fields(params, role))):
-        return Option(roles={role: names})
-    ends = (text.rpartition("/")[2] for text in as_tuple(params.get("layout") or ()))
-    layout = tuple(f"**/{end}" for end in ends if "{class" in end and end != "{class}")
+def option_for(recipe: Recipe, role: str) -> Option | None:
+    """The option that chooses a role as the recipe does; None if it needs none, or if there is none."""
+    fields = fields_of(recipe, role)
+    match fields:
+        case [Column(table, title), *_] if table == MAIN and PATH_FIELD.fullmatch(title):  # `--role` takes the file's
+            return Option(
+                columns={"labels" if (role, recipe.target) == ("class", "labels") else COLUMN_OF[role]: title}
+            )
+    names = ["+".join(map(_without_table, parts_of_field(field))) for field in fields]
+    if role == "group":
+        names += [f"neighbours:{rule.neighbours}" for rule in recipe.groups if isinstance(rule, NeighbourRule)]
+    if names:
+        return Option(roles={role: tuple(dict.fromkeys(names))})
+    ends = (text.rpartition("/")[2] for text in recipe.layout)
+    layout = tuple(f"**/{end}" for end in ends if "class" in placeholders_in(end) and end != "{class}")
     return Option(layout=layout) if layout and role == "class" else None
 
 
-def _fields(params: Mapping[str, Any], role: str) -> Iterator[str]:
-    """The fields of a role. Usual columns and class folders are not among them, because they need no option."""
-    for name in as_tuple((params.get("roles") or {}).get(role, ())):
-        yield name.replace(f"{table}:", "") if (table := table_of(name, params.get("tables") or {})) else name
-    for name in _columns(params, role).values():
-        if not params.get("header", True):
-            yield f"column{name}"
-        elif name != COLUMN_OF[role] and not name.isdecimal():
-            yield name
-    if role == "class" and params.get("label_columns"):
-        yield "+".join(params["label_columns"])
-    if role == "group":
-        in_layout = [field_in(text, role) for text in as_tuple(params.get("layout") or ()) if "{group" in text]
-        yield from filter(None, [*in_layout, *map(_field_of_rule, as_tuple(params.get("groups") or ()))])
+def has_groups(recipe: Recipe) -> bool:
+    """Whether a recipe names groups, also if no option stands for them."""
+    return bool("group" in recipe.roles or recipe.groups or any(_other_groups(recipe)))
 
 
-def _field_of_rule(rule: str | Mapping[str, Any]) -> str:
-    """The field that a rule of `groups` stands for; empty if `--role` cannot say it."""
-    if not isinstance(rule, str):
-        return f"neighbours:{rule['neighbours']}" if "neighbours" in rule else str(rule["column"])
-    if re.sub(r"\{group(:[^}]*)?\}|/|(?<![^/])\*(?![^/])", "", rule):
-        return ""
-    names = rule.split("/")
-    places = [*(f"folder{level}" for level in range(1 - len(names), 0)), "name"]
-    pairs = zip(places, names, strict=True)
-    return "+".join(place + span for place, name in pairs for span in re.findall(r"\{group([^}]*)\}", name))
+def _without_table(field: Source) -> str:
+    return field.title or field.table if isinstance(field, Column) else str(field)
+
+
+def _other_groups(recipe: Recipe) -> Iterator[Source]:
+    """The fields that give groups without having that role."""
+    if recipe.old and recipe.old.group:
+        yield recipe.old.group
+    layouts = (text for text in recipe.layout if "group" in placeholders_in(text))
+    yield from filter(None, (Place.parse(field_in(text, "group")) for text in layouts))
+    for rule in recipe.groups:
+        if isinstance(rule, str):
+            yield from _of_pattern(rule)
+        elif not isinstance(rule, NeighbourRule):
+            yield rule.field
+
+
+def _of_pattern(rule: str) -> list[Source]:
+    """The field that a pattern such as `{group}/*/{group:2}` stands for; none if it has any other text."""
+    names = enumerate(rule.split("/"), -rule.count("/"))
+    tokens = [(level, token) for level, name in names if name != "*" for token in TOKEN.split(name) if token]
+    if not all(placeholders_in(token) for _, token in tokens):
+        return []
+    return [combine([Place(level, split_token(token)[1]) for level, token in tokens])]

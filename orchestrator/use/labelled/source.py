@@ -5,6 +5,7 @@ import re
 import shlex
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
+from functools import cached_property
 from pathlib import Path
 
 import numpy as np
@@ -12,11 +13,11 @@ import numpy as np
 from quorate.infra.file_status import is_dir
 from quorate.infra.formats.yaml_files import read_mapping
 from quorate.orchestrator.discovery.check.data_warnings import missing_value_warning
-from quorate.orchestrator.discovery.check.trial import Trial, read_with_groups
-from quorate.orchestrator.discovery.decision import Decision, DoubtfulReading, decide
+from quorate.orchestrator.discovery.check.trial import Trial, read, read_with_groups
+from quorate.orchestrator.discovery.decision import Decision, DoubtfulReading, confirming_option, decide
 from quorate.orchestrator.discovery.options import Question
 from quorate.orchestrator.discovery.propose.files import Files
-from quorate.orchestrator.discovery.propose.groups import named_rules
+from quorate.orchestrator.discovery.propose.groups import with_named_groups
 from quorate.orchestrator.discovery.propose.search import _UNLABELLED, readings_of
 from quorate.orchestrator.discovery.reading import Choices, Reading
 from quorate.orchestrator.discovery.show.origins import (
@@ -26,21 +27,32 @@ from quorate.orchestrator.discovery.show.origins import (
     unused_tables_nearby,
 )
 from quorate.orchestrator.discovery.twins import signature
-from quorate.orchestrator.use.labelled.true_labels import check_truth, in_form, tables_of
+from quorate.orchestrator.use.labelled.true_labels import (
+    check_truth,
+    with_one_class,
+    with_several_labels,
+)
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.experiment import Data, Experiment, SiteData
 from quorate.schemas.names import matching_name, separator_variants
 from quorate.schemas.objective import Objective
 from quorate.workers.data._opened_once import remembering_files
-from quorate.workers.data.findings import left_out
+from quorate.workers.data.findings import Finding, left_out
 from quorate.workers.data.group_split import units_of
 from quorate.workers.data.image_copies import with_copies
 from quorate.workers.data.images import NO_DOMAIN, Images, Indices, ListedImage, build_images, why_unreadable
 from quorate.workers.data.owners import Owner, Owners, read_images
 from quorate.workers.data.reading.cells import MAYBE_MISSING, whole_numbers
-from quorate.workers.data.reading.group_rules import with_groups
-from quorate.workers.data.reading.old_keys import parse_rule
+from quorate.workers.data.reading.data_params import data_of, recipe_of
+from quorate.workers.data.reading.field_values import open_main_tables
+from quorate.workers.data.reading.fields import MAIN
+from quorate.workers.data.reading.group_ids import group_ids
+from quorate.workers.data.reading.group_rules import joined, with_groups
+from quorate.workers.data.reading.loader import unused_columns
+from quorate.workers.data.reading.old_keys import TARGETS
 from quorate.workers.data.reading.patients import with_patients
+from quorate.workers.data.reading.recipe import Recipe
+from quorate.workers.data.reading.tables import TableFile
 from quorate.workers.data.train_test_split import all_for_testing
 
 MISREADINGS = ("drops", "copies", "storage", "stray", "measurements", "spelling")
@@ -66,6 +78,21 @@ class Labelled:
     notes: tuple[str, ...] = ()
     unreadable: tuple[str, ...] = ()
     offers: tuple[str, ...] = ()
+
+    @cached_property
+    def recipe(self) -> Recipe:
+        """How a folder or a table was read; empty for other data sets."""
+        return recipe_of(self.data) or Recipe()
+
+    @cached_property
+    def tables(self) -> list[TableFile]:
+        """The files of the main table."""
+        return open_main_tables(self.recipe)
+
+    @property
+    def unused_columns(self) -> list[str]:
+        """The titles of their columns that have no role."""
+        return [title for table in self.tables for title in unused_columns(table, self.recipe)]
 
     def with_offers(self, hint: str) -> str:
         """The hint of an error, followed by these options."""
@@ -107,14 +134,15 @@ def read_labelled(
     images = found.images
     if images.objective == "captions":
         raise DataError(f"the images of {source} have captions", hint="this command needs images with classes")
-    left = [note for note in images.notes if note.startswith("left out") and "(not images)" not in note]
+    shown = (own for own in images.findings if own.level != "note" or own.kind == "repeated rows")
+    findings = [own.line(has_options=not is_yaml) for own in sorted(shown, key=lambda own: own.level == "warning")]
     missing = sorted(possibly_missing(images, known))
     gaps = [f"warning: {missing_value_warning('class', name)}" for name in missing]
     unused = unused_tables_nearby(found.data) if is_yaml else []
     return replace(
         found,
         images=with_copies(images, cache),
-        notes=(*origins(images, found.data), *unused, *found.notes, *left, *gaps, *images.warnings),
+        notes=(*origins(images, found.data), *unused, *found.notes, *findings, *gaps),
         unreadable=tuple(map(why_unreadable, images.skipped)),
     )
 
@@ -183,11 +211,38 @@ def _discovered(
         return single
     contradictions = [*check_truth(decision, cache, known), *other_files_warnings(decision.files, trial.data)]
     unused = unused_tables(decision.files, trial.data)
-    for table in tables_of(trial.data)[:1]:
-        if objective and (reading := in_form(trial.reading, table, choices, cache, objective, classes=known)):
-            trial = _for_testing(reading, choices, cache)
+    trial = _for_objective(trial, choices, cache, known, objective)
+    findings = [
+        own.line(has_options=True) for own in trial.reading.findings if not objective or own.kind != "rare lists"
+    ]
     doubts = [f"warning: {doubt.text}" for doubt in trial.doubts if doubt.kind in MISREADINGS]
-    return Labelled(trial.images, trial.data, notes=(*unused, *trial.reading.notes, *doubts, *contradictions))
+    return Labelled(trial.images, trial.data, notes=(*unused, *findings, *doubts, *contradictions))
+
+
+def _for_objective(
+    trial: Trial, choices: Choices, cache: Path, known: Sequence[str], objective: Objective | None
+) -> Trial:
+    """The trial with its column of labels read as a model needs it. With several labels, an empty cell is no finding."""
+    reading, recipe = trial.reading, trial.reading.recipe
+    if objective == "multi_label" and recipe.file and (recipe.main_column("class") or recipe.main_column("labels")):
+        if recipe.target == "class" and any(own.kind == "no label" for own in trial.images.findings):
+            # The groups and the folders were proposed without the rows that now count too.
+            columns = {key: name for key, name in choices.columns.items() if key not in TARGETS}
+            columns["labels"] = confirming_option(reading).columns["label"]
+            roles = {role: names for role, names in choices.roles.items() if role != "class"}
+            root, encoding = recipe.root or choices.root, recipe.tables[MAIN].encoding
+            choices = replace(choices, columns=columns, roles=roles, root=root, encoding=encoding)
+            trial = _preselected(recipe.file, choices, cache).trial
+        recipe = with_several_labels(trial.reading.recipe, known)
+    elif objective and recipe.main_column("labels") and "labels" not in choices.columns:
+        recipe = with_one_class(recipe, trial.images, known)
+    if recipe == trial.reading.recipe:
+        return trial
+    reading = replace(trial.reading, recipe=recipe)
+    if recipe.roles.get("skip") != trial.reading.recipe.roles.get("skip"):
+        text = "images with several choices are left out, because the model gives one class"
+        reading = reading.with_findings(Finding("several choices", text))
+    return _for_testing(reading, *read(reading, cache))
 
 
 def _chosen(source: Path, choices: Choices, cache: Path) -> Decision:
@@ -213,7 +268,7 @@ def _chosen(source: Path, choices: Choices, cache: Path) -> Decision:
 
 def _preselected(source: Path, choices: Choices, cache: Path) -> Decision:
     files = Files(source, choices)
-    return Decision(_for_testing(readings_of(files, cache)[0], choices, cache), [], files)
+    return Decision(_for_testing(*read_with_groups(readings_of(files, cache)[0], files, cache)), [], files)
 
 
 def _pictures(images: Images, classes: Sequence[str]) -> set[tuple[int, str]]:
@@ -222,9 +277,8 @@ def _pictures(images: Images, classes: Sequence[str]) -> set[tuple[int, str]]:
     return {(signature(path), label) for path, label in zip(images.paths, labels, strict=True) if label in classes}
 
 
-def _for_testing(reading: Reading, choices: Choices, cache: Path) -> Trial:
-    """A reading with its groups. Nothing is trained, so all its images are test images."""
-    reading, data, images = read_with_groups(reading, choices, cache)
+def _for_testing(reading: Reading, data: Data, images: Images) -> Trial:
+    """The trial in which all images are test images, because nothing is trained."""
     everybody = Owner("all", images, all_for_testing(len(images)))
     return Trial(reading, data, images, Owners({"all": everybody}, {}, images.classes), "")
 
@@ -234,7 +288,7 @@ def _may_be_one_class(trial: Trial, known: Sequence[str]) -> bool:
     names = model_names(trial.images.classes, known)
     others = set(trial.images.classes) - names.keys()
     is_beside_unlabelled = len(names) == 1 and bool(others) and all(map(_UNLABELLED.fullmatch, others))
-    return trial.reading.name == "folder" and (not names or is_beside_unlabelled)
+    return trial.reading.is_folder and (not names or is_beside_unlabelled)
 
 
 def _of_one_class(source: Path, choices: Choices, known: Sequence[str]) -> Labelled | None:
@@ -260,13 +314,17 @@ def _of_one_class(source: Path, choices: Choices, known: Sequence[str]) -> Label
             listed.append(ListedImage(domain, classes[names[place]], source / path, group=group))
     if len({image.label for image in listed}) != 1:
         return None
-    images = with_patients(build_images(listed))
-    rules = named_rules(images, source)
-    notes = (
-        f"all images are taken as {listed[0].label!r}, because a folder on their path has that name",
-        *left_out(files.masked, "masks"),
-        *left_out(unlabelled, "no label"),
-    )
-    images = with_groups(images, list(map(parse_rule, rules)), source)
-    data = Data(params={"root": source, **({"groups": rules} if rules else {})})
-    return Labelled(images, data, notes=(*unused_tables(files, data), *notes))
+    images = build_images(listed).with_findings(*left_out(files.masked, "masks"), *left_out(unlabelled, "no label"))
+    images, data = _with_named_groups(with_patients(images), files)
+    taken = f"all images are taken as {listed[0].label!r}, because a folder on their path has that name"
+    return Labelled(images, data, notes=(*unused_tables(files, data), taken))
+
+
+def _with_named_groups(images: Images, files: Files) -> tuple[Images, Data]:
+    """The images of a folder with the groups that `init` would preselect, and the data that say so."""
+    recipe = with_named_groups(Reading(Recipe(root=files.source), len(images)), images, files).recipe
+    if fields := recipe.roles.get("group"):
+        values = files.joined.values
+        ids = dict(zip(values.index.files.values(), group_ids(fields, values, values.index.images), strict=True))
+        images = replace(images, groups=joined(images.groups, [ids[path] for path in images.paths]))
+    return with_groups(images, recipe.groups, files.source), data_of(recipe)

@@ -7,22 +7,41 @@ mean something else in new data, so it is only offered.
 import re
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from quorate.orchestrator.discovery.options import Option
 from quorate.orchestrator.discovery.reading import COLUMN_OF, Choices
-from quorate.orchestrator.use.labelled.run_choices import RunChoices
+from quorate.orchestrator.use.labelled.run_choices import fields_of, has_groups, option_for
 from quorate.orchestrator.use.labelled.source import Labelled, model_names, possibly_missing, read_labelled
-from quorate.orchestrator.use.labelled.true_labels import ReadTable, tables_of
+from quorate.orchestrator.use.labelled.true_labels import has_answers, is_called_true, label_title
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.objective import Objective
 from quorate.workers.data._opened_once import remembering_files
-from quorate.workers.data.reading.path_fields import PATH_FIELD
+from quorate.workers.data.reading.fields import columns_in, parts_of_field
+from quorate.workers.data.reading.path_patterns import placeholders_in
+from quorate.workers.data.reading.recipe import Recipe
 from quorate.workers.data.reading.tables import plain
 
 CODE = re.compile(r"-?\d+(\.0)?")
 """A number for a class. pandas writes `1.0` if a column has empty cells."""
+
+
+@dataclass(frozen=True)
+class Trained:
+    """How a model's run has read its images. is_known: False if its column of labels is not on record.
+
+    is_final: False if the model was adapted since, maybe with other choices. file: the site's, if it has the recipe.
+    """
+
+    recipe: Recipe
+    is_known: bool = True
+    is_final: bool = True
+    file: str = ""
+
+    def had(self, what: Option | str) -> str:
+        """The beginning of a sentence on a choice. A site's file may have changed since the run."""
+        return f"{self.file} has {what}" if self.file else f"the run had {what}"
 
 
 class TrainedReading:
@@ -37,13 +56,14 @@ class TrainedReading:
         choices: Choices,
         cache: Path,
         *,
-        trained: RunChoices,
+        trained: Trained,
         known: Sequence[str],
         objective: Objective,
     ) -> None:
         self._source, self._choices, self._cache, self._objective = source, choices, cache, objective
-        self._options = {role: option for role, option in trained.options.items() if not _is_named(role, choices)}
-        self._renames = {old: new for old, new in trained.renames.items() if new in known}
+        roles = (role for role in ("class", "owner", "group") if not _is_named(role, choices))
+        self._options = {role: option for role in roles if (option := option_for(trained.recipe, role))}
+        self._renames = {old: new for old, new in trained.recipe.classes.items() if new in known}
         self._trained, self._known, self._old_and_new = trained, known, (*known, *self._renames)
         self._offers: dict[str, str] = {}
         self.added = Option()
@@ -60,7 +80,7 @@ class TrainedReading:
         if found.experiment or found.site or found.data.name == "huggingface":
             return found
         for role, option in self._options.items():
-            if RunChoices.of(found.data.params).options.get(role) != option:
+            if option_for(found.recipe, role) != option:
                 found = self._with_role(found, role, option)
         found = self._renamed(found)
         how = f"in {self._trained.file}" if self._trained.file else "for training"
@@ -71,11 +91,13 @@ class TrainedReading:
 
     def _not_on_record(self, found: Labelled) -> Iterator[str]:
         """Lines on choices of the run that cannot be named."""
+        recipe = self._trained.recipe
         is_open = not (any(found.images.groups) or "group" in self._options or _is_named("group", self._choices))
-        if self._trained.has_groups and is_open:
+        if has_groups(recipe) and is_open:
             yield f"warning: {self._trained.had('groups')}; if these images have some too, add --role group=FIELD"
-        tables = () if self._trained.is_known or self._choices.names_classes else tables_of(found.data)
-        if any(table.roles.ignored for table in tables) and not _is_reviewed(found):
+        is_numbered = recipe.main_column(recipe.target).isdecimal() and "class" not in self._options
+        is_known = self._choices.names_classes or (self._trained.is_known and not is_numbered)
+        if not is_known and found.unused_columns and not _is_reviewed(found):
             yield "the run's column of labels is not on record here; if it was another one, add --role class=NAME"
 
     def _with(self, option: Option) -> Labelled:
@@ -90,7 +112,7 @@ class TrainedReading:
 
     def _with_role(self, found: Labelled, role: str, option: Option) -> Labelled:
         """The images with the run's field for a role, if their own table has it. Otherwise warns if it may matter."""
-        is_own = _is_own_column(found, role, option)
+        is_own = _has_columns(found, self._trained.recipe, role)
         is_settled = {"class": _is_reviewed(found), "owner": True, "group": any(found.images.groups)}[role]
         if is_settled and not is_own:
             return found
@@ -117,11 +139,11 @@ class TrainedReading:
 
     def _can_replace(self, found: Labelled, other: Labelled, role: str) -> bool:
         """Whether a reading with another column is safe to take. A further column of 0 and 1 may be a new class."""
-        if not self._trained.is_final or other.data.params.get("file") != found.data.params.get("file"):
+        if not self._trained.is_final or other.recipe.file != found.recipe.file:
             return False
         if role != "class":
             return _labels(other) == _labels(found)
-        have_flags = all("label_columns" in own.data.params for own in (found, other))
+        have_flags = found.recipe.flags and other.recipe.flags
         fits = other.images.objective == self._objective and bool(model_names(other.images.classes, self._old_and_new))
         return fits and not (have_flags and found.images.objective == self._objective)
 
@@ -135,9 +157,8 @@ class TrainedReading:
 
     def _has_same_codes(self, found: Labelled) -> bool:
         """Numbers only mean the same in the same field, and if the run has had all of them."""
-        now, then = RunChoices.of(found.data.params), self._trained
-        is_same_field = (now.has_table, now.options.get("class")) == (then.has_table, then.options.get("class"))
-        expected = {*self._known, *self._trained.renames, *self._choices.classes.values()}
+        is_same_field = _class_field(found.recipe) == _class_field(self._trained.recipe)
+        expected = {*self._known, *self._trained.recipe.classes, *self._choices.classes.values()}
         codes = list(filter(CODE.fullmatch, found.images.classes))
         return is_same_field and len(model_names(codes, list(expected))) == len(codes)
 
@@ -166,31 +187,34 @@ def _is_named(role: str, choices: Choices) -> bool:
     """Whether the user has chosen this role."""
     if role == "class":
         return choices.names_classes
-    in_layout = any(f"{{{role}" in text for text in choices.layout)
-    return in_layout or role in choices.roles or COLUMN_OF[role] in choices.columns
+    return role in {*placeholders_in(*choices.layout), *choices.roles} or COLUMN_OF[role] in choices.columns
 
 
-def _is_own_column(found: Labelled, role: str, option: Option) -> bool:
-    """Whether all tables that were read have the columns of an option."""
-    names = [name for name in option.roles.get(role, ()) if not PATH_FIELD.fullmatch(name)]
-    names += filter(None, option.columns.values())
-    tables = tables_of(found.data)
-    return bool(names and tables) and all(_can_give(table, role, names) for table in tables)
+def _class_field(recipe: Recipe) -> tuple[bool, Option | None]:
+    """Whether a table lists the images, and the option for its classes. Older runs do not name the usual columns."""
+    is_usual = plain(recipe.main_column(recipe.target)) in ("label", "labels", "2", "column2")
+    return bool(recipe.file), None if is_usual else option_for(recipe, "class")
 
 
-def _can_give(table: ReadTable, role: str, names: Sequence[str]) -> bool:
-    """Labels that are called true give way to no other column, and no labels give way to the answers of a model."""
-    places = {plain(title): i for i, title in enumerate(table.sheet.header) if table.roles.has_header}
-    titles = [own for name in map(plain, names) for own in ([name] if name in places else name.split("+"))]
-    if not places.keys() >= set(titles):
-        return False
-    is_true = table.target is not None and table.is_called_true(table.target)
-    return role != "class" or not (is_true or any(table.has_answers(places[title]) for title in titles))
+def _has_columns(found: Labelled, trained: Recipe, role: str) -> bool:
+    """Whether all tables that were read have the run's columns for a role.
+
+    Labels that are called true give way to no other column, and no labels give way to the answers of a model.
+    """
+    parts = [part for own in fields_of(trained, role) if columns_in(own) for part in parts_of_field(own)]
+    titles = [plain(column.title) for column in columns_in(*parts) if column.title]
+    for table in found.tables:
+        if not (table.has_header and set(titles) <= set(map(plain, table.header))):
+            return False
+        are_answers = any(has_answers(table, title) for title in titles)
+        if role == "class" and (are_answers or is_called_true(label_title(table, found.recipe))):
+            return False
+    return bool(found.tables) and 0 < len(titles) == len(parts)
 
 
 def _is_reviewed(found: Labelled) -> bool:
     """Whether the labels are those of a review's table."""
-    return any("suspicion" in table.roles.ignored for table in tables_of(found.data))
+    return "suspicion" in found.unused_columns
 
 
 def _labels(found: Labelled) -> dict[Path, set[str]]:

@@ -84,7 +84,8 @@ def _doubts_of_patients(patients: PatientFinder, files: GivenImages) -> Iterator
 
 
 def _doubts_of_table(groups: TableGroups) -> Iterator[str]:
-    if groups.is_loose:
+    yield from map(str, groups.table.findings())
+    if groups.table.is_loose:
         yield "no row names an image exactly, so separators, leading zeros and extensions are ignored in file names"
     if pairs := groups.joined_ids():
         one, other = map(shorten, pairs[0])

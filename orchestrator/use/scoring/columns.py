@@ -1,8 +1,8 @@
 """The value of each image for `--by`: from a column of its table, from its folders, or from a DICOM tag."""
 
 import re
-from collections.abc import Mapping, Sequence
-from contextlib import suppress
+from collections.abc import Sequence
+from dataclasses import replace
 from importlib.util import find_spec
 from math import isfinite
 from pathlib import Path
@@ -10,17 +10,18 @@ from pathlib import Path
 import numpy as np
 
 from quorate.orchestrator.discovery.propose.columns import ROLE_NAMES
+from quorate.orchestrator.discovery.reading import COLUMN_OF
 from quorate.orchestrator.formatting import listed
 from quorate.orchestrator.use.labelled.source import Labelled
-from quorate.orchestrator.use.labelled.true_labels import tables_of
-from quorate.schemas.errors import ConfigError, DataError
-from quorate.schemas.experiment import Data
+from quorate.schemas.errors import ConfigError
 from quorate.schemas.names import normalise_name, reading
 from quorate.schemas.validation_errors import shorten
 from quorate.workers.data.owners import owners_of
-from quorate.workers.data.reading.field_values import FieldValues
-from quorate.workers.datasets.csv import Csv
-from quorate.workers.datasets.folder import Folder
+from quorate.workers.data.reading.cells import MISSING, whole_numbers
+from quorate.workers.data.reading.field_values import find_images
+from quorate.workers.data.reading.fields import MAIN, Column
+from quorate.workers.data.reading.recipe import Recipe
+from quorate.workers.data.reading.tables import is_group_name, plain
 from quorate.workers.pixels._dicom_tags import tag_of
 
 EMPTY = "(empty)"
@@ -33,14 +34,12 @@ OWNER_OR_ID = re.compile(r"(.*[ _-])?(owner|client|site|hospital|clinic|lab|doma
 DECIMAL_COMMA = re.compile(r"[-+]?(0,\d+|\d+,(\d\d?|\d{4,}))")
 """A number whose comma cannot separate thousands. It tells what `1,250` means in the same column."""
 
-Column = Mapping[Path, str]
-
 
 def split_by(name: str, labelled: Labelled) -> dict[str, list[int]]:
     """The images that have each value of a column, with the values in order. Raises ConfigError, DataError."""
     texts = ["" if text in MISSING else normalise_name(text) for text in _texts(name, labelled)]
     spelled = {reading(text): text for text in sorted(set(texts), reverse=True)}
-    whole, is_owner = whole_numbers(spelled), _has_role(name, labelled, "client", "domain")
+    whole, is_owner = whole_numbers(spelled), _has_role(name, labelled, "owner", "domain")
     texts = [spelled[whole.get(key, key)] for key in map(reading, texts)]
     names = _number_names(texts, are_names=is_owner or _has_ids(name, labelled))
     names |= {text: text for text in sorted(set(texts) - {"", *names}, key=reading)}
@@ -54,11 +53,14 @@ def split_by(name: str, labelled: Labelled) -> dict[str, list[int]]:
 
 
 def _has_role(name: str, labelled: Labelled, *roles: str) -> bool:
-    """Whether a column gives the images one of these roles. `owner` is the role `client`."""
-    names = {*roles, *(["owner"] if "client" in roles else [])}
-    for table in tables_of(labelled.data):
-        names |= {plain(table.sheet.header[i]) for role, i in table.roles.places.items() if role in roles}
-    return plain(name) in names
+    """Whether a column gives the images one of these roles, or is called like it."""
+    recipe = labelled.recipe
+    titles = [recipe.main_column(role) for role in roles]
+    titles += [recipe.old.group.title] if "group" in roles and recipe.old and recipe.old.group else []
+    titles += [
+        table.header[table.columns[plain(title)]] for table in labelled.tables for title in titles if title.isdecimal()
+    ]
+    return plain(name) in {*roles, *(COLUMN_OF[role] for role in roles), *map(plain, titles)}
 
 
 def _has_ids(name: str, labelled: Labelled) -> bool:
@@ -69,15 +71,14 @@ def _has_ids(name: str, labelled: Labelled) -> bool:
         or ROLE_NAMES["client"].fullmatch(words.removesuffix("number").strip(" _-"))
         or is_group_name(name)
     )
-    return bool(is_named) or _has_role(name, labelled, "group", "label")
+    return bool(is_named) or _has_role(name, labelled, "group", "class")
 
 
 def _texts(name: str, labelled: Labelled) -> Sequence[str]:
     paths = labelled.images.paths
-    table = _table_columns(Csv.Params.model_validate(labelled.data.params)) if labelled.data.name == "csv" else {}
-    table = _joined_columns(labelled.data) | table
-    if (column := table.get(plain(name))) is not None:
-        return [column.get(path, "") for path in paths]
+    titles, cells = _in_tables(plain(name), labelled.recipe)
+    if cells:
+        return [cells.get(path, "") for path in paths]
     own = _own_columns(labelled)
     if plain(name) == "owner":
         return _owners(labelled)
@@ -85,8 +86,8 @@ def _texts(name: str, labelled: Labelled) -> Sequence[str]:
         return own[plain(name)]
     if find_spec("pydicom") and any(tags := [tag_of(path, name) for path in paths]):
         return tags
-    hint = f"there are {listed(list(dict.fromkeys([*table, 'owner', *own])))}, and DICOM tags such as PatientSex"
-    hint += "" if table else "; for a column of a table, name that table in place of the folder"
+    hint = f"there are {listed(list(dict.fromkeys([*titles, 'owner', *own])))}, and DICOM tags such as PatientSex"
+    hint += "" if titles else "; for a column of a table, name that table in place of the folder"
     raise ConfigError(f"the images have no column {shorten(name)!r}", hint=hint)
 
 
@@ -106,34 +107,18 @@ def _owners(labelled: Labelled) -> Sequence[str]:
     return [names.get(path, "") for path in images.paths]
 
 
-def _table_columns(params: Csv.Params) -> dict[str, Column]:
-    """All columns of the tables, by their plain names. Of several rows of one image, the first counts."""
-    index = index_images(params.root, params.layout, params.exclude) if params.root else None
-    columns: dict[str, dict[Path, str]] = {}
-    for file, fields in table_files(params.file, params.skip_tables).items():
-        table = params.open(file)
-        files, rows = TableFiles(file, fields, index), table.text.rows(table.text.top)
-        header = list(map(plain, next(rows)[1])) if table.has_header else [str(i + 1) for i in range(table.width)]
-        for _, cells in rows:
-            with suppress(DataError):  # such a row has given no image
-                path = files.find(cells[table.places["path"]], "", table.folders_in(cells))[0]
-                for name, cell in zip(header, cells, strict=False):
-                    columns.setdefault(name, {}).setdefault(path, cell)
-    return {name: column for name, column in columns.items() if name}
-
-
-def _joined_columns(data: Data) -> dict[str, Column]:
-    """The same for the tables of the parameter `tables`."""
-    if data.name not in ("csv", "folder") or not data.params.get("tables"):
-        return {}
-    params = (Csv if data.name == "csv" else Folder).Params.model_validate(data.params)
-    index = index_images(params.root or Path(), exclude=params.exclude)
-    values = FieldValues(index, params.tables)
-    return {
-        plain(title): dict(zip(index.files.values(), values.of(f"{table}:{title}"), strict=True))
-        for table in params.tables
-        for title in values.table(table).header
-    }
+def _in_tables(name: str, recipe: Recipe) -> tuple[list[str], dict[Path, str]]:
+    """The titles in a recipe's tables, and each image's cell in one column. Its first row in the main table counts."""
+    if not recipe.tables:
+        return [], {}
+    _, fields = find_images(recipe if recipe.file else replace(recipe, layout=("**",)))
+    tables = {plain(title): table for table in recipe.tables for title in fields.table(table).header}
+    cells = []
+    if recipe.file and any(name in file.columns for file in fields.table(MAIN).files):
+        cells = fields.from_rows(Column(MAIN), lambda rows: rows[0].cell(name) if rows else "")
+    elif name in tables:
+        cells = fields.of(Column(tables[name], name))
+    return list(tables), dict(zip(fields.index.files.values(), cells, strict=False))
 
 
 def _number(text: str, comma: str) -> float | None:

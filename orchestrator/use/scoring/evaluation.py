@@ -4,7 +4,6 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import compress
 from pathlib import Path
-from typing import Any
 
 import numpy as np
 
@@ -13,7 +12,6 @@ from quorate.orchestrator.formatting import listed, path_text
 from quorate.orchestrator.reports.html.file import _write
 from quorate.orchestrator.use.labelled.for_model import labelled_for
 from quorate.orchestrator.use.labelled.source import Labelled, model_names
-from quorate.orchestrator.use.labelled.true_labels import tables_of
 from quorate.orchestrator.use.open_model import Opened
 from quorate.orchestrator.use.scoring import intervals
 from quorate.orchestrator.use.scoring.columns import split_by
@@ -109,8 +107,7 @@ def _as_arrays(model: Classifier, answers: Sequence[Answer], labelled: Labelled)
 
 def _without_column(facts: AdapterFacts, labelled: Labelled) -> list[str]:
     """The labels of a model on which a table with a column for each label says nothing."""
-    params: dict[str, Any] = dict(labelled.data.params)
-    columns, renamed = params.get("label_columns"), params.get("classes", {})
+    columns, renamed = labelled.recipe.flags, labelled.recipe.classes
     if not columns or facts.objective != "multi_label":
         return []
     names = [*labelled.images.classes, *(renamed.get(name, name) for name in columns)]
@@ -166,9 +163,8 @@ def _is_part(images: Mask) -> bool:
 
 
 def _notes(facts: AdapterFacts, labelled: Labelled) -> Iterator[str]:
-    titles = [title for table in tables_of(labelled.data) for title in table.roles.ignored]
     left_out = _without_column(facts, labelled)
-    if unread := sorted(set(model_names(titles, left_out).values())):
+    if unread := sorted(set(model_names(labelled.unused_columns, left_out).values())):
         yield f"labels that are not scored, because their columns are unused or not only 0 and 1: {', '.join(unread)}"
     if left_out := [name for name in left_out if name not in unread]:
         yield f"labels that are not scored, because the table has no column for them: {', '.join(left_out)}"
