@@ -48,7 +48,9 @@ def huggingface_reading(tree: FileTree, choices: Choices, cache: Path) -> Readin
     columns |= {"image" if role == "path" else role: name for role, name in chosen.items()}
     params = {"folder": tree.root, "split": None} | {role: name for role, name in columns.items() if name}
     unused = [name for name in others if name not in columns.values()]
-    reading = Reading(Recipe(root=tree.root), len(tree.images), huggingface=Data(name="huggingface", params=params))
+    reading = Reading(
+        Recipe(root=tree.root), len(tree.images), huggingface=Data(name="huggingface", params=dict(params))
+    )
     text = f"columns that were not used: {', '.join(unused)} (--role ROLE=NAME gives them a role)"
     return reading.with_findings(note("ignored columns", text)) if unused else reading
 
