@@ -114,6 +114,15 @@ def rows_of(columns: Columns) -> list[dict[str, object]]:
     return [{name: cell for name, cell in zip(columns, row, strict=True) if cell} for row in rows]
 
 
+def differing_row(recorded: Columns, found: Columns) -> str:
+    """Describe the first row that differs; empty if none does."""
+    before, now = rows_of(recorded), rows_of(found)
+    for number, (old, new) in enumerate(zip_longest(before, now), start=1):
+        if old != new:
+            return f"row {number} of {len(before)} was {old}\nrow {number} of {len(now)} is  {new}"
+    return ""
+
+
 def first_difference(reading: Mapping[str, Any], top: Path) -> str:
     """Describe the first difference from a recorded reading; empty if there is none."""
     data = Data.model_validate_json(json.dumps(reading["data"]).replace(TOP, str(top)))
@@ -122,14 +131,14 @@ def first_difference(reading: Mapping[str, Any], top: Path) -> str:
         split = split_of(images, data) if "part" in reading["columns"] else {}
     except DataError as e:
         return f"is refused: {e}"
-    recorded, found = rows_of(reading["columns"]), rows_of(columns_of(images, top) | split)
-    for number, (old, new) in enumerate(zip_longest(recorded, found), start=1):
-        if old != new:
-            return f"row {number} of {len(recorded)} was {old}\nrow {number} of {len(found)} is  {new}"
+    recorded, found = reading["columns"], columns_of(images, top)
+    without_split = {name: cells for name, cells in recorded.items() if name in found}
+    if difference := differing_row(without_split, found):  # first, because one changed row moves many in the split
+        return difference
     for name, value in facts_of(images, top).items():
         if value != reading["facts"][name]:
             return f"{name} was {reading['facts'][name]}\n{name} is  {value}"
-    return ""
+    return differing_row(recorded, found | split)
 
 
 @pytest.mark.parametrize("line", list(layouts()))
