@@ -43,15 +43,23 @@ class ErrorCollector:
 
     @contextmanager
     def collecting(self) -> Iterator[None]:
-        """Collect a DataError raised in this block. Raises all errors if there are MOST, or after FURTHER_S."""
-        if self.errors and (len(self.errors) >= MOST or time.monotonic() > self.until):
-            self.raise_errors(complete=False)
+        """Collect a DataError raised in this block, after `raise_if_enough`."""
+        self.raise_if_enough()
         try:
             yield
         except DataError as e:
-            if not self.errors:
-                self.until = time.monotonic() + FURTHER_S
-            self.errors += [e, *e.others]
+            self.add(e)
+
+    def add(self, error: DataError) -> None:
+        """Collect an error."""
+        if not self.errors:
+            self.until = time.monotonic() + FURTHER_S
+        self.errors += [error, *error.others]
+
+    def raise_if_enough(self) -> None:
+        """Raise all errors if there are MOST, or after FURTHER_S."""
+        if self.errors and (len(self.errors) >= MOST or time.monotonic() > self.until):
+            self.raise_errors(complete=False)
 
     def raise_errors(self, *, complete: bool = True) -> None:
         """Raise the first error, if any, with the others attached. complete: whether every item was checked."""

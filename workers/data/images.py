@@ -192,13 +192,14 @@ def check_files(
     """
     readable, skipped, errors = [], [], ErrorCollector()
     for image in listed:
-        with errors.collecting():
-            try:
-                (_check_header if on_unreadable == "fail" else _check_pixels)(image.path)
-                readable.append(image)
-            except DataError as e:
-                if on_unreadable == "fail":
-                    raise DataError(f"{image.at}{e.message}", hint=e.hint or UNREADABLE_HINT) from None
+        errors.raise_if_enough()
+        try:
+            (_check_header if on_unreadable == "fail" else _check_pixels)(image.path)
+            readable.append(image)
+        except DataError as e:
+            if on_unreadable == "fail":
+                errors.add(DataError(f"{image.at}{e.message}", hint=e.hint or UNREADABLE_HINT))
+            else:
                 skipped.append(image.path)
     errors.raise_errors()
     if not readable:

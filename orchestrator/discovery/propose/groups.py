@@ -112,7 +112,7 @@ def _of_pieces(paths: Sequence[str]) -> Iterator[str]:
     pieces = Counter(_piece_pattern(found) for path in some if (found := PIECE.search(_stem(path).lower())))
     for text in (text for text, count in pieces.most_common() if 10 * count >= len(some)):
         names = {words(_stem(path)) for path in paths}
-        if len({NamePattern(text).key(path) for path in paths}) < UNIQUE * len(names):
+        if len(set(map(NamePattern(text).key, paths))) < UNIQUE * len(names):
             yield text if len(names) >= UNIQUE * len(paths) else "{group}/" * _depth(paths) + text
 
 

@@ -3,6 +3,7 @@
 import ast
 import re
 from collections.abc import Collection
+from functools import lru_cache
 from typing import Any, get_args
 
 from pydantic import TypeAdapter, ValidationError
@@ -56,6 +57,7 @@ _TYPES: dict[str, tuple[TypeAdapter[Any], str]] = {
 }
 
 
+@lru_cache(maxsize=2**16)
 def id_key(cell: str) -> str:
     """The id in a cell without case, separators and leading zeros; empty if the cell names none."""
     key = words(cell.removesuffix(".0"))

@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from quorate.schemas.errors import DataError
+from quorate.workers.data._opened_once import remembered
 from quorate.workers.data.findings import Finding, left_out, note
 from quorate.workers.data.reading.other_sources import refuse_other_source
 from quorate.workers.data.reading.path_patterns import Exclusions
@@ -69,6 +70,12 @@ def excluded_files(root: Path, paths: Sequence[str]) -> list[Finding]:
 
 def list_files(root: Path, exclude: Sequence[str] = ()) -> FileTree:
     """The files under a folder, as `folder_walk` finds them. Raises DataError."""
+    return _walk((root, tuple(exclude)))
+
+
+@remembered
+def _walk(arguments: tuple[Path, Sequence[str]]) -> FileTree:
+    root, exclude = arguments
     refuse_other_source(root)
     tree, exclusions = FileTree(root), Exclusions(exclude)
     for entry in folder_walk.walk(root, lambda path: bool(exclude) and path in exclusions):

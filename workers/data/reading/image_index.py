@@ -79,7 +79,7 @@ class ImageIndex:
     def completed(self, text: str, folders: Sequence[str]) -> str:
         """The path of the one image with this name below these folders. Without any, a text that names none."""
         wanted = set(map(_folder_key, folders))
-        named = next((self._by_key[key] for key in _spellings(text) if key in self._by_key), [])
+        named = self._by_name(text)
         if len(named) == 1 and "val" in wanted - self._folder_keys:  # such images often lie among those for training
             wanted = wanted - {"val"} | {"train"}
         found = [path for path in named if wanted <= set(map(_folder_key, path.split("/")[:-1]))]
@@ -99,7 +99,7 @@ class ImageIndex:
         if text in self.images and _agree(self.images[text], known):
             return [text]
         *folders, name = _SEPARATOR.split(text)
-        named = next((self._by_key[key] for key in _spellings(name) if key in self._by_key), [])
+        named = self._by_name(name)
         found = [path for path in named if _agree(self.images[path], known)] if known else list(named)
         if not (folders and found):
             return found
@@ -110,6 +110,12 @@ class ImageIndex:
         if not most and reading(folders[-1]) in self._folders:
             return []  # its folder is here without it, so a file of this name elsewhere is another image
         return [path for path, count in zip(found, shared, strict=True) if count == most]
+
+    def _by_name(self, name: str) -> list[str]:
+        for key in _spellings(name):
+            if key in self._by_key:
+                return self._by_key[key]
+        return []
 
     def _are_same(self, one: str, other: str) -> bool:
         with suppress(OSError):

@@ -77,7 +77,9 @@ class JoinedTable:
         """Match the rows of some tables. Raises DataError."""
         self.files += files
         keyed = [(file, self._rows_by_key(file)) for file in files]
-        has_exact = any(self._candidates(key, file.fields) for file, rows in keyed for key in rows)
+        has_exact = not self._index.images or any(
+            self._candidates(key, file.fields) for file, rows in keyed for key in rows
+        )
         any_extension = self.join.any_extension or not (has_exact or self._kind == "side")
         for file, rows in keyed:
             for key, paths in self._images(file, rows, any_extension=any_extension):

@@ -98,6 +98,8 @@ def _merge_rows(rows: Sequence[TableRow], read: Callable[[TableRow], Sequence[st
         except DataError as e:
             errors.append((row, e.with_traceback(None)))
             continue
+        if values and len(rows) == 1:  # nearly all images
+            return _Merged(values, (), is_disputed=False)
         if values or may_be_empty:
             answers.setdefault(row.cell(ANNOTATOR), []).extend(values)
     is_disputed = len(answers) > 1 and len({frozenset(map(reading, own)) for own in answers.values()}) > 1

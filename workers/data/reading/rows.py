@@ -129,13 +129,15 @@ class ImageRows:
     def _read_owners(self) -> None:
         """Read owners and domains. An owner is also the domain, unless that is named or the main table gives it."""
         roles, placeholders = self.recipe.roles, self.recipe.placeholders
+        is_in_main = bool(self.recipe.main_column("owner"))
         if "owner" in {*roles, *placeholders}:
             owners = self._required("owner", self._read("owner"))
             counts = Counter(names[0] for _, names in owners)
             commonest = {name.lower(): name for name, _ in reversed(counts.most_common())}
             for row, (name, *_) in owners:
-                row.owner = row.domain = commonest[name.lower()]  # `cat/Lab` and `dog/lab` have one owner
-        if self.recipe.main_column("owner"):
+                row.owner = commonest[name.lower()]  # `cat/Lab` and `dog/lab` have one owner
+                row.domain = NO_DOMAIN if is_in_main else row.owner
+        if is_in_main and "owner" in placeholders:
             for row, names in self._with(self._read("domain", Placeholder("owner"))):
                 row.domain = names[0] if names else NO_DOMAIN
         if "domain" in roles:
@@ -153,7 +155,7 @@ class ImageRows:
             return
         found = self._required("split", self._selected_parts() if roles.keys() & PARTS else self._named_parts())
         for row, parts in found:
-            row.split = next(part for part in reversed(PARTS) if part in parts)
+            row.split = PARTS[max(map(PARTS.index, parts))]
         if several := [row.path for row, parts in found if len(parts) > 1]:
             text = f"in several parts of the split, and so not trained on: {examples(several)}"
             self.findings.append(Finding("several parts", text, paths=several))
@@ -164,8 +166,10 @@ class ImageRows:
             text = "the chosen split is not used, because it has only training images"
             self.findings.append(Finding("only training images", text, "name the role test"))
 
-    def _named_parts(self) -> list[Values]:
+    def _named_parts(self) -> Sequence[Values]:
         fields = [self._values.read("split", field, self.used) for field in self._fields_of("split")]
+        if len(fields) == 1:
+            return fields[0]
         return [list(set(chain(*filter(None, own)))) or None for own in zip(*fields, strict=True)]
 
     def _selected_parts(self) -> list[Values]:
