@@ -155,6 +155,9 @@ def find_images(recipe: Recipe) -> tuple[FoundImages, FieldValues]:
     if recipe.file:
         index = ImageIndex(root, match_layout(tree, recipe.layout) if recipe.root else {})
         main = JoinedTable(recipe.tables[MAIN], index, "main").add(open_main_tables(recipe))
+        if recipe.old and recipe.old.needs_layout:
+            for path in set(tree.images) - index.images.keys():
+                main.rows.pop(path, None)
         found = _listed_by(main, index, tree)
     elif recipe.has_usual_folders:
         found = find_in_class_folders(root, recipe.domains, recipe.expect, recipe.exclude)

@@ -66,7 +66,9 @@ def with_columns(recipe: Recipe, titles: Titles, *, complete_split: bool) -> Rec
             recipe = recipe.with_role(role, Column(MAIN, title))
     group = Column(MAIN, title) if (title := titles.get("group")) else None
     keeps_split = not complete_split and recipe.main_column("split") == titles.get("split")
-    return replace(recipe, old=OldRules(group, keeps_split))
+    in_table = {ROLE_OF.get(key, key) for key, title in titles.items() if title} | placeholders_in(str(recipe.file))
+    needs_layout = bool(placeholders_in(*recipe.layout) & ({"owner", "split"} - in_table))
+    return replace(recipe, old=OldRules(group, keeps_split, needs_layout))
 
 
 def with_named_columns(recipe: Recipe, titles: Titles) -> Recipe:

@@ -43,10 +43,12 @@ class OldRules:
 
     A wrong cell of the split or of a label column is refused, and the labels of all annotators count.
     group: a column whose ids count as they are spelled. keeps_split: parts that a column lacks are not added.
+    needs_layout: rows for images outside the layout are left out, even if `roles` gives them all that it would.
     """
 
     group: Column | None = None
     keeps_split: bool = False
+    needs_layout: bool = False
 
 
 @dataclass(frozen=True)
