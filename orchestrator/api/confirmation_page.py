@@ -11,7 +11,7 @@ from quorate.orchestrator.discovery.propose.files import Files
 from quorate.orchestrator.discovery.reading import Choices
 from quorate.orchestrator.discovery.show.confirmation import Confirmation
 from quorate.orchestrator.discovery.show.field_list import Row
-from quorate.orchestrator.discovery.show.new_experiment import Proposal, propose, run_name
+from quorate.orchestrator.discovery.show.new_experiment import Proposal, Training, propose, run_name
 from quorate.orchestrator.discovery.show.open_question import OpenQuestion, open_question
 from quorate.orchestrator.reports.html.field_pictures import FieldPictures, field_pictures
 from quorate.orchestrator.reports.html.reading_page import Asked, question_page, reading_page
@@ -26,11 +26,11 @@ def page_beside(file: Path) -> Path:
     return file.with_name(f"{file.stem}.preview.html")
 
 
-def propose_with_page(source: Path, choices: Choices, page: Path | None) -> Proposal:
+def propose_with_page(source: Path, choices: Choices, page: Path | None, training: Training | None = None) -> Proposal:
     """An experiment with absolute paths. The page is also written for a question. Raises DataError, ConfigError."""
     name, cache = run_name(source), settings.read().cache
     try:
-        proposal = propose(source, str(source), name, cache, choices)
+        proposal = propose(source, str(source), name, cache, choices, training=training)
     except DataError as error:
         if page and (question := open_question(error, source, choices, cache)) and question.needs_page:
             write_question(question, name, page)

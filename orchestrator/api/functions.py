@@ -50,7 +50,10 @@ def init(
     encoding: str | None = None,
     rename: Mapping[str, str] | None = None,
     roles: Mapping[str, str | Sequence[str] | None] | None = None,
+    method: str | None = None,
+    backbone: str | None = None,
     html: str | Path | None = None,
+    fields: bool = False,
     verbose: bool = True,
 ) -> dict[str, Any]:
     """An experiment for a folder of images or a table of labels, as a dict for `run`.
@@ -60,18 +63,25 @@ def init(
     rename: other names for classes, such as `{"cats": "cat"}`.
     roles: the [fields](../data.md#choose-the-roles) of `class`, `owner`, `group` and `split`, such as
     `{"class": "folder2", "group": "name:1", "owner": None}`. html: a file for the page with the pictures.
-    verbose: whether to print on stderr what was found and what was left out. Raises DataError, ConfigError.
+    method: such as "fedclip". backbone: "OWNER/NAME" on the Hugging Face hub, or "small" for icons.
+    verbose: print on stderr what was found and left out. fields: list them too. Raises DataError, ConfigError.
     """
     logs.set_up_library()
     from quorate.orchestrator.api.confirmation_page import propose_with_page  # noqa: PLC0415
     from quorate.orchestrator.discovery.reading import Choices  # noqa: PLC0415
+    from quorate.orchestrator.discovery.show.new_experiment import Training  # noqa: PLC0415
 
     source = Path(os.path.expanduser(images)).absolute()
     choices = Choices.checked(layout, exclude, columns or {}, root, encoding, classes=rename, roles=roles)
-    proposal = propose_with_page(source, choices, None if html is None else Path(html).expanduser())
+    proposal = propose_with_page(source, choices, Path(html).expanduser() if html else None, Training(method, backbone))
     if verbose:
-        print(*proposal.found, sep="\n", file=sys.stderr)
-    values = yaml.safe_load(proposal.text)
+        print(*proposal.lines(fields=fields), sep="\n", file=sys.stderr)
+    return _as_dict(proposal.text)
+
+
+def _as_dict(text: str) -> dict[str, Any]:
+    """Return a new experiment with its backbone and method in the long form, to which a program can add `params`."""
+    values = yaml.safe_load(text)
     model = parse_input(Model, {"backbone": values["model"]["backbone"]}, lambda _: None)
     backbone = model.backbone.model_dump(exclude_defaults=True)
     return dict(values, model={**values["model"], "backbone": backbone}, method={"name": values["method"]})

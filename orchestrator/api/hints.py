@@ -20,6 +20,8 @@ REWORDED = {
     r"--rename '?(.+?)=(.+?)'?(?= \(| or | --|$)": r"rename={'\1': '\2'}",
     r"\} rename=\{": ", ",
     r"--encoding ([\w-]+)": r"encoding='\1'",
+    r"use --(method|backbone) ([\w./-]+)": r"use \1='\2'",
+    r"--method\b": "method",
     r"--layout ": "layout=",
     r"--onnx\b": "onnx=True",
     r"--root\b": "root=",

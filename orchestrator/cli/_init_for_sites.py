@@ -1,6 +1,5 @@
 """`quorate init` without images: the coordinator's experiment for the sites that have joined."""
 
-import re
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 
@@ -13,19 +12,17 @@ from quorate.infra.site_access import keyed_settings
 from quorate.infra.sites._classes import announced
 from quorate.orchestrator.api.findings import Findings
 from quorate.orchestrator.cli.site_checks import check_sites
-from quorate.orchestrator.discovery.show.joint_experiment import MASKS_FROM, joint_experiment
-from quorate.orchestrator.discovery.show.new_experiment import run_name
+from quorate.orchestrator.discovery.show.joint_experiment import MASKS_FROM, PER_IMAGE, joint_experiment
+from quorate.orchestrator.discovery.show.new_experiment import Training, run_name
+from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.formatting import counted, listed, plain, print_lines, stdout
 from quorate.schemas.errors import ConfigError
-from quorate.schemas.experiment import HUB_NAME, Experiment
-from quorate.schemas.validation_errors import shorten
+from quorate.schemas.experiment import Experiment
 
 
-def write_experiment(target: Path, backbone: str | None) -> None:
-    """Write the experiment, and say what it does. backbone: instead of the one for photographs. Raises ConfigError."""
-    if backbone not in (None, "small", "tiny") and not re.fullmatch(HUB_NAME, str(backbone)):
-        hint = "write small for icons, or OWNER/NAME for a model on the Hugging Face hub"
-        raise ConfigError(f"--backbone {shorten(str(backbone))!r} is unknown", hint=hint)
+def write_experiment(target: Path, backbone: str | None, method: str | None = None) -> None:
+    """Write the experiment, and say what it does. Raises ConfigError."""
+    Training(method, backbone)  # refuses wrong names
     environment = keyed_settings()
     if environment is None:
         hint = "name a folder or a table; only in the folder of `quorate up --public` can it be left out"
@@ -37,7 +34,11 @@ def write_experiment(target: Path, backbone: str | None) -> None:
         raise ConfigError("no site has joined yet", hint="`quorate site list` shows who is invited")
     no_masks = _why_no_masks(environment, joined, len(sites))
     classes = {name for names in announced(environment, set(sites)).values() for name in names}
-    text, experiment = joint_experiment(run_name(target), sites, backbone, masks=not no_masks, classes=len(classes))
+    text, experiment = joint_experiment(
+        run_name(target), sites, backbone, masks=not no_masks, classes=len(classes), method=method or "logistic"
+    )
+    if method:
+        plan(experiment)  # refuses a method that does not go with sites or masks
     target.write_text(text, encoding="utf-8")
     click.echo(plain(f"wrote {target} for {counted(len(sites), 'site')}: {listed(sites)}"))
     left_out = [name for name, member in members.items() if name not in joined and member.invited_as != "key-holder"]
@@ -62,7 +63,8 @@ def _notes(experiment: Experiment, no_masks: str, left_out: list[str]) -> Iterat
         model = str(repo).partition("@")[0]
         yield f"backbone {model}: each site downloads it, or needs a copy from `quorate weights`"
     yield f"updates are not masked, because {no_masks}" if no_masks else "updates are masked"
-    yield "the sums show whether an image was trained on, and its label; to limit that, remove the # before `privacy`"
+    cure = "remove the # before `privacy`" if experiment.method.name in PER_IMAGE else "see `quorate list privacy`"
+    yield f"the sums show whether an image was trained on, and its label; to limit that, {cure}"
     findings = Findings(quiet=True)
     check_sites(experiment, findings)
     yield from (f"warning: {warning}" for warning in findings.warnings)

@@ -20,7 +20,7 @@ from quorate.schemas.errors import ConfigError, DataError
 if TYPE_CHECKING:
     from quorate.orchestrator.discovery.options import Option
     from quorate.orchestrator.discovery.reading import Choices
-    from quorate.orchestrator.discovery.show.new_experiment import Proposal
+    from quorate.orchestrator.discovery.show.new_experiment import Proposal, Training
 
 _MOST_ERRORS = 10
 
@@ -50,8 +50,10 @@ EXAMPLES = """\b
 @click.option("--force", is_flag=True, help="Replace the file if it exists.")
 @click.option("--site", is_flag=True, help="Write site.yaml, for an owner who joins the runs of others.")
 @click.option("--choose", is_flag=True, help="Ask which field has which role.")
+@click.option("--fields", is_flag=True, help="List the fields that --role can name.")
 @READING
-@click.option("--backbone", metavar="NAME", help="Without IMAGES: small for icons, or OWNER/NAME instead of SigLIP.")
+@click.option("--method", metavar="NAME", help="For example fedclip; `quorate list method` shows all.")
+@click.option("--backbone", metavar="NAME", help="OWNER/NAME on the Hugging Face hub, or small for icons.")
 def init(  # noqa: PLR0917
     images: Path | None,
     to: Path | None,
@@ -66,6 +68,8 @@ def init(  # noqa: PLR0917
     renames: tuple[str, ...] = (),
     roles: tuple[str, ...] = (),
     choose: bool = False,
+    fields: bool = False,
+    method: str | None = None,
 ) -> None:
     """Write an experiment for IMAGES: a folder in any layout, or a table of labels.
 
@@ -74,35 +78,53 @@ def init(  # noqa: PLR0917
 
     In the folder of a coordinator, leave out IMAGES: joint.yaml is then written for the sites that have joined.
     """
-    if images is None and any((site, layout, exclude, columns, root, encoding, renames, roles, choose)):
+    if images is None and any((site, layout, exclude, columns, root, encoding, renames, roles, choose, fields)):
         raise ConfigError("IMAGES is missing", hint="name a folder of images, or a table of labels")
-    if images is not None and backbone:
-        raise ConfigError("--backbone works only without IMAGES", hint="change model.backbone in the new file")
+    if site and (method or backbone):
+        raise ConfigError("the coordinator chooses the method and the backbone", hint="leave them out with --site")
     if choose and not choosing.is_terminal():
         raise ConfigError("--choose needs a terminal", hint="give the roles with --role ROLE=FIELD")
     print_starting(None)
     if images is None:
-        return _for_sites(to or Path("joint.yaml"), backbone, force=force)
+        return _for_sites(to or Path("joint.yaml"), backbone, method, force=force)
     options = {"layout": layout, "exclude": exclude, "columns": columns, "root": root, "encoding": encoding}
     choices = take_choices(options | {"renames": renames, "roles": roles})
-    return _for_images(images, to, choices, force=force, site=site, choose=choose)
+    return _for_images(images, to, choices, method, backbone, force=force, site=site, choose=choose, fields=fields)
 
 
-def _for_images(images: Path, to: Path | None, choices: "Choices", *, force: bool, site: bool, choose: bool) -> None:
+def _for_images(
+    images: Path,
+    to: Path | None,
+    choices: "Choices",
+    method: str | None,
+    backbone: str | None,
+    *,
+    force: bool,
+    site: bool,
+    choose: bool,
+    fields: bool,
+) -> None:
     from quorate.orchestrator.api.confirmation_page import page_beside, write_confirmation  # noqa: PLC0415
-    from quorate.orchestrator.discovery.show.new_experiment import run_name  # noqa: PLC0415
+    from quorate.orchestrator.discovery.show.new_experiment import Training, run_name  # noqa: PLC0415
 
     name = run_name(images)
     target = to or Path("site.yaml" if site else f"{name}.yaml")
-    _check_target(target, force=force)
+    only_lists = fields and exists(target) and not force
+    _check_target(target, force=force or only_lists)
     try:
-        proposal = _propose(images, target, None if site else name, choices, choose=choose)
+        proposal = _propose(images, target, None if site else name, choices, Training(method, backbone), choose=choose)
     except DataError as e:
         raise _last_of(e) from None
+    proposal = _with_unused_corrections(replace(proposal, found=proposal.lines(fields=fields)), images)
+    for line in proposal.found:
+        choosing.echo(line)
+    if only_lists:
+        choosing.echo(f"{target} stays as it is; to replace it, add --force")
+        return
     if proposal.confirmation:
         write_confirmation(proposal.confirmation, name, page_beside(target))
     target.write_text(proposal.text, encoding="utf-8")
-    _print(_with_unused_corrections(proposal, images), target, page_beside(target), site=site)
+    _print(proposal, target, page_beside(target), site=site)
 
 
 def _with_unused_corrections(proposal: "Proposal", images: Path) -> "Proposal":
@@ -116,11 +138,11 @@ def _with_unused_corrections(proposal: "Proposal", images: Path) -> "Proposal":
     return replace(proposal, found=(*proposal.found, *warnings))
 
 
-def _for_sites(target: Path, backbone: str | None, *, force: bool) -> None:
+def _for_sites(target: Path, backbone: str | None, method: str | None, *, force: bool) -> None:
     from quorate.orchestrator.cli._init_for_sites import write_experiment  # noqa: PLC0415
 
     _check_target(target, force=force)
-    write_experiment(target, backbone)
+    write_experiment(target, backbone, method)
 
 
 def _last_of(error: DataError) -> DataError:
@@ -133,7 +155,9 @@ def _last_of(error: DataError) -> DataError:
     return last
 
 
-def _propose(images: Path, target: Path, name: str | None, choices: "Choices", *, choose: bool = False) -> "Proposal":
+def _propose(
+    images: Path, target: Path, name: str | None, choices: "Choices", training: "Training", *, choose: bool = False
+) -> "Proposal":
     """The proposal for an experiment of this name, or else for a site. In a terminal, questions are asked."""
     from quorate.orchestrator.discovery.show.new_experiment import propose, propose_site  # noqa: PLC0415
     from quorate.workers.data._opened_once import remembering_files  # noqa: PLC0415
@@ -141,14 +165,17 @@ def _propose(images: Path, target: Path, name: str | None, choices: "Choices", *
     path, cache = _relative(images, target.absolute().parent), settings.read().cache
     with remembering_files():
         try:
-            found = propose(images, path, name, cache, choices) if name else propose_site(images, path, cache, choices)
+            if name:
+                found = propose(images, path, name, cache, choices, training=training)
+            else:
+                found = propose_site(images, path, cache, choices)
         except DataError as error:
             option = _answer(error, images, target, choices, site=not name, choose=choose)
         else:
             if not (choose and found.confirmation):
                 return found
             option = choosing.ask_roles(found.confirmation.rows, found.confirmation.files)
-    return _propose(images, target, name, option.added_to(choices))
+    return _propose(images, target, name, option.added_to(choices), training)
 
 
 def _answer(error: DataError, images: Path, target: Path, choices: "Choices", *, site: bool, choose: bool) -> "Option":
@@ -186,12 +213,11 @@ def _relative(path: Path, folder: Path) -> str:
 
 
 def _print(proposal: "Proposal", target: Path, page: Path, *, site: bool) -> None:
-    for line in proposal.found:
-        choosing.echo(line)
     owners, classes = counted(len(proposal.owners.clients), "owner"), counted(len(proposal.owners.classes), "class")
     file = plain(shlex.quote(str(target)))
     click.echo(f"\nwrote {plain(str(target))}: {owners}, {classes}")
-    choosing.echo(f"look at {page}; to correct it, repeat with --force --role")
+    choosing.echo(f"look at {page}")
+    choosing.echo("to correct it, repeat with --force --role; --fields lists the choices")
     if site:
         click.echo(f"next: quorate check {file}")
     else:

@@ -91,7 +91,7 @@ def run_init(*words: str) -> str:
 
 
 def found(*words: str) -> Found:
-    said = run_init(*words, "--to", "e.yaml", "--force")
+    said = run_init(*words, "--to", "e.yaml", "--force", "--fields")
     experiment = plan(read_experiment(Path("e.yaml"))).experiment
     images = read_images(experiment.data, Path("cache").absolute())
     return Found(said, experiment, images, owners_of(images, experiment.data, seed=0))

@@ -73,6 +73,15 @@ def test_masks_need_three_sites_and_a_key_holder_that_has_joined(keys):
     assert not two.secure_aggregation and two.name == "may" and "3 sites or more" in said
 
 
+def test_another_method_asks_all_sites_or_is_refused(keys):
+    join(keys, "north", "south", "west")
+    join(keys, "holder", role="key-holder")
+    assert command("init", "--method", "centralised").exception.exit_code == 2 and not Path("joint.yaml").exists()
+    joint, _ = written("--method", "fedclip")
+    assert (joint.method.name, joint.rounds.in_flight, joint.rounds.floor) == ("fedclip", 3, 3)
+    assert joint.secure_aggregation and not (joint.rounds.tolerance or joint.model.inner_blocks)
+
+
 def test_the_line_for_privacy_works_as_it_stands(keys):
     join(keys, "north", "south")
     written()
@@ -87,7 +96,8 @@ def test_the_line_for_privacy_works_as_it_stands(keys):
         (("--site",), "IMAGES is missing"),
         (("--layout", "{class}/*"), "IMAGES is missing"),
         (("--backbone", "smal"), "'smal' is unknown"),
-        (("keys", "--backbone", "small"), "only without IMAGES"),
+        (("keys", "--site", "--backbone", "small"), "with --site"),
+        (("--method", "feddf"), "public"),
     ],
 )
 def test_a_mistake_writes_nothing(keys, words, problem):

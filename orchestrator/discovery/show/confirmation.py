@@ -41,8 +41,14 @@ class Confirmation:
 
     @property
     def found(self) -> tuple[str, ...]:
-        """These lines, and the list of the fields if there is anything to choose."""
-        return (*self.lines, *list_of(self.rows, self.files)) if len(self.rows) > 1 else self.lines
+        """These lines, and the list of the fields if one of them might settle a doubt."""
+        is_in_doubt = self.trial.doubts or any("--role" in line for line in self.lines)
+        return self.with_fields if is_in_doubt and len(self.rows) > 1 else self.lines
+
+    @property
+    def with_fields(self) -> tuple[str, ...]:
+        """These lines, and the list of the fields."""
+        return (*self.lines, *(list_of(self.rows, self.files) if self.rows else ["there are no fields to list"]))
 
     def left_out(self) -> dict[str, list[Path]]:
         """The files that give no image, by the reason."""

@@ -10,7 +10,7 @@ from quorate.infra.formats.yaml_files import Document
 from quorate.orchestrator.discovery.show import new_experiment
 from quorate.orchestrator.experiment.loader import parse_experiment
 from quorate.schemas.experiment import Experiment
-from quorate.workers.models._recommended import SIGLIP, pinned
+from quorate.workers.models._recommended import SIGLIP
 
 MASKS_FROM = 3
 """Of a sum of two, each site could work out the other's update."""
@@ -18,47 +18,40 @@ MASKS_FROM = 3
 VERSIONS, VERSIONS_WITH_FOLDS = 20, 12
 """What releases up to 0.15 wrote. Programs may import them."""
 
-OTHER_PARAMS = "{precision: auto, reduced_decoding: true}"
-"""Of another backbone than SigLIP, whose accuracy in int8 is not known."""
+OTHER_PARAMS = new_experiment.OTHER_PARAMS
+
+PER_IMAGE = ("logistic", "clipped_logistic")
+"""The methods that allow privacy per image."""
+PRIVACY = "\n# privacy: {epsilon: 3, unit: image}  # limits what the sums show of one image, at a cost in accuracy"
+EACH_COUNTS = "\n  min_updates: 1  # wait for a slow site"
 
 TEXT = """\
 # `quorate check --verbose` shows all other settings with their defaults.
 name: {name}
 sites: {sites}
 model:
-{model}
+  backbone: {backbone}{inner_blocks}
   # classes: [CLASS, CLASS]  # then a site with another class cannot take part
-method: logistic  # others: quorate list method
-{all_labels}
-secure_aggregation: {masks}  # with masks the coordinator sees only sums over several sites
-# privacy: {{epsilon: 3, unit: image}}  # limits what the sums show of one image, at a cost in accuracy
+{method}
+secure_aggregation: {masks}  # with masks the coordinator sees only sums over several sites{privacy}
 rounds:  # each round asks all sites, and quorum and floor follow their number
-{ending}
+{ending}{min_updates}
 {evaluate}"""
 
 
 def joint_experiment(
-    name: str, sites: Sequence[str], backbone: str | None, *, masks: bool, classes: int = 0
+    name: str, sites: Sequence[str], backbone: str | None, *, masks: bool, classes: int = 0, method: str = "logistic"
 ) -> tuple[str, Experiment]:
     """The text and its experiment. backbone: a bundled one or one on the hub; by default that for photographs.
 
-    classes: how many the sites have announced.
+    classes: how many the sites have announced. Raises ConfigError.
     """
     text = TEXT.format(
         name=json.dumps(name),
         sites=json.dumps(list(sites)),
-        model=_model_text(backbone or SIGLIP),
-        all_labels=new_experiment.labels_text(classes),
-        ending=new_experiment.UNTIL_SETTLED,
         masks=json.dumps(masks),
-        evaluate=new_experiment.PERSONAL,
+        privacy=PRIVACY if method in PER_IMAGE else "",
+        min_updates="" if method == "logistic" else EACH_COUNTS,
+        **new_experiment.training_texts(method, backbone or SIGLIP, classes),
     )
     return text, parse_experiment(Document(yaml.safe_load(text), name), Path())
-
-
-def _model_text(backbone: str) -> str:
-    if "/" not in backbone:
-        return f"  backbone: {backbone}"
-    params = new_experiment.PARAMS if backbone.partition("@")[0] == SIGLIP else OTHER_PARAMS
-    chosen = f"{{name: {json.dumps(pinned(backbone))}, params: {params}}}"
-    return f"  backbone: {chosen}{new_experiment._INNER_BLOCKS}"

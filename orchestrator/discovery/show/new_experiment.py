@@ -9,7 +9,11 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, get_args
 
+import yaml
+
+from quorate.infra import settings
 from quorate.infra.file_status import is_dir, resolve
+from quorate.infra.formats.yaml_files import Document
 from quorate.orchestrator.discovery.check.data_warnings import share_no_class
 from quorate.orchestrator.discovery.check.icons import (
     COLOURS,
@@ -29,14 +33,17 @@ from quorate.orchestrator.discovery.reading import Choices
 from quorate.orchestrator.discovery.show.confirmation import Confirmation
 from quorate.orchestrator.formatting import MOST_NAMES, counted, listed
 from quorate.schemas.base import Choice
-from quorate.schemas.experiment import Data, Model
+from quorate.schemas.errors import ConfigError
+from quorate.schemas.experiment import HUB_NAME, Data, Model
 from quorate.schemas.rounds import counts_for
+from quorate.schemas.validation_errors import shorten
 from quorate.workers.class_names import PUBLISHED
 from quorate.workers.data._opened_once import remembering_files
 from quorate.workers.data.images import Images, without_garbage_collection
 from quorate.workers.data.owners import Owners
 from quorate.workers.data.reading.recipe import Role
 from quorate.workers.models._recommended import pinned
+from quorate.workers.plugins import load
 
 __all__ = ["SIMULATED_OWNERS", "Proposal", "propose", "propose_site", "run_name"]
 __all__ += ["COLOURS", "DARK", "FLAT", "ICON_SIDE", "MOSTLY", "MOST_NAMES", "SAMPLE", "THUMBNAIL"]  # offered by 0.4
@@ -44,6 +51,9 @@ __all__ += ["COLOURS", "DARK", "FLAT", "ICON_SIDE", "MOSTLY", "MOST_NAMES", "SAM
 PHOTOS = PUBLISHED
 PARAMS = "{precision: int8, reduced_decoding: true}"
 """Those of SigLIP, in new experiments and for `review`."""
+OTHER_PARAMS = "{precision: auto, reduced_decoding: true}"
+"""Those of another backbone, whose accuracy in int8 is not known."""
+BUNDLED = {"small": "icons", "tiny": "drawn shapes"}
 AUTO_PRECISION = f"{{name: {PHOTOS}, params: {PARAMS}}}"
 DOWNLOAD = "the first run downloads it (816 MB)"
 TEXT = """\
@@ -70,6 +80,13 @@ UNTIL_SETTLED = f"""\
   versions: 20  # at most
   tolerance: {TOLERANCE}  # end when a version changes the model by less than this; 0 makes all versions
   min_updates: {MIN_UPDATES}  # the others go on while an owner is slow, but it must count this often"""
+ONE_SHOT = ("gda", "ridge")
+ENDINGS = {
+    "logistic": UNTIL_SETTLED,
+    "promptfl": "  versions: 20  # slow on a CPU, because each step passes through the text tower",
+    "zero_shot": "  versions: 0  # nothing is trained",
+    **dict.fromkeys(ONE_SHOT, "  versions: 2  # one is enough, and the second takes in late owners"),
+}
 _INNER_BLOCKS = "\n  inner_blocks: true  # also use texture from inside the image tower"
 MOST_CROSS_VALIDATED, MOST_CLASSES_IN_FOLDS = 5000, 20
 """More images gain little from cross-validation, and with more classes its updates are large."""
@@ -86,6 +103,22 @@ SITE_TEXT = """\
 
 
 @dataclass(frozen=True)
+class Training:
+    """The method and the backbone that the user has named. Raises ConfigError if `init` cannot write them."""
+
+    method: str | None = None
+    backbone: str | None = None
+
+    def __post_init__(self) -> None:
+        if self.backbone and self.backbone not in BUNDLED and not re.fullmatch(HUB_NAME, self.backbone):
+            hint = "write small for icons, or OWNER/NAME for a model on the Hugging Face hub"
+            raise ConfigError(f"the backbone {shorten(self.backbone)!r} is unknown", hint=hint)
+        if self.method and load("quorate.workers.methods", Choice(name=self.method)).traits.needs_public:
+            hint = f"use --method fedavg, then write `method: {self.method}` and a data set for `public` in the file"
+            raise ConfigError(f"method {self.method} needs public images", hint=hint)
+
+
+@dataclass(frozen=True)
 class Proposal:
     """A file for some images. text: the YAML. owners: who has which images by it.
 
@@ -99,32 +132,37 @@ class Proposal:
     found: tuple[str, ...] = ()
     confirmation: Confirmation | None = None
 
+    def lines(self, *, fields: bool) -> tuple[str, ...]:
+        """Return what to print. fields: list them even if nothing is in doubt."""
+        return self.confirmation.with_fields if fields and self.confirmation else self.found
+
 
 @remembering_files()
 @without_garbage_collection()
-def propose(images: Path, root: str, name: str, cache: Path, choices: Choices | None = None) -> Proposal:
+def propose(
+    images: Path, root: str, name: str, cache: Path, choices: Choices | None = None, *, training: Training | None = None
+) -> Proposal:
     """An experiment for a folder or a table. root: that path as the file names it. Raises DataError, ConfigError."""
     decision = decide(source := Path(os.path.abspath(images)), choices or Choices(), cache)
     data, found, owners, note = decision.trial.data, decision.trial.images, decision.trial.owners, decision.trial.note
-    backbone, reason = _backbone(owners)
+    training = training or Training()
+    method = training.method or ("logistic" if found.objective == "single_label" else "fedavg")
+    backbone, reason = (training.backbone, _origin(training.backbone)) if training.backbone else _backbone(owners)
     fit, why = choose_fit(found.paths, Model.model_validate(backbone).backbone)
-    in_flight = len(owners.clients)
     text = TEXT.format(
         name=json.dumps(name),
         data=_data_text(data, source, root),
         classes=_classes_text(found),
         partition=_partition_text(data.partition),
-        owners=f"{counted(in_flight, 'owner')}: {listed(list(owners.clients))} ({note})",
+        owners=f"{counted(len(owners.clients), 'owner')}: {listed(list(owners.clients))} ({note})",
         hold_out=f"{_hold_out_text(data)}  # only tests on a domain, and never trains on it",
-        backbone=AUTO_PRECISION.replace(PHOTOS, pinned()) if backbone == PHOTOS else backbone,
         reason=reason,
         fit=f"\n  fit: {fit}  # {why}" if fit else "",
-        inner_blocks=_INNER_BLOCKS if backbone == PHOTOS and found.objective == "single_label" else "",
-        method=_method_text(found),
-        ending=UNTIL_SETTLED if found.objective == "single_label" else "  versions: 20",
-        **counts_for(in_flight, spares_one=found.objective == "single_label"),
-        evaluate=PERSONAL if found.objective == "single_label" else "",
+        **training_texts(method, backbone, len(found.classes), len(found), found.objective),
+        **_counts(method, len(owners.clients)),
     )
+    if training.method:
+        _check(text, owners.classes)
     chosen = f"backbone {backbone}: {reason}" + (f"\nfit {fit}: {why}" if fit else "")
     confirmation = Confirmation(decision)
     return Proposal(text, owners, chosen, confirmation.found, confirmation)
@@ -169,7 +207,28 @@ def _backbone(owners: Owners) -> tuple[str, str]:
 
     if unknown := Small(Small.Params()).unknown(owners.classes):
         return PHOTOS, f"{DOWNLOAD}; the bundled CLIP `small` does not know {listed(unknown)}"
-    return "small", f"bundled, and only for icons; for other images write {PHOTOS}"
+    return "small", _origin("small")
+
+
+def _origin(backbone: str) -> str:
+    if backbone in BUNDLED:
+        return f"bundled, and only for {BUNDLED[backbone]}; for other images write {PHOTOS}"
+    return DOWNLOAD if backbone == PHOTOS else "the first run downloads it"
+
+
+def _counts(method: str, owners: int) -> dict[str, int]:
+    counts = counts_for(1 if method == "centralised" else owners, spares_one=method == "logistic")
+    return counts | {"quorum": owners} if method in ONE_SHOT else counts
+
+
+def _check(text: str, classes: tuple[str, ...]) -> None:
+    """Raise the ConfigError that `quorate check` would report for the method. Loads torch, but no published weights."""
+    from quorate.orchestrator.experiment import loader, preflight  # noqa: PLC0415
+
+    plan = loader.plan(loader.parse_experiment(Document(yaml.safe_load(text), "the new file"), Path()))
+    is_bundled = plan.experiment.model.backbone.name in BUNDLED
+    if is_bundled and (refused := preflight.judge_classes(plan, classes, settings.read()).refused):
+        raise ConfigError(refused.message, hint=f"use --backbone {PHOTOS}, or leave out --method")
 
 
 def _data_text(data: Data, source: Path, root: str) -> str:
@@ -215,7 +274,26 @@ def labels_text(classes: int, images: int = 0) -> str:
     return "use_all_labels: false  # true learns from all images, but sends six times as much"
 
 
-def _method_text(images: Images) -> str:
-    if images.objective == "single_label":
-        return f"method: logistic  # others: quorate list method\n{labels_text(len(images.classes), len(images))}"
-    return f"objective: {images.objective}\nmethod: fedavg  # others: quorate list method"
+def training_texts(
+    method: str, backbone: str, classes: int, images: int = 0, objective: str = "single_label"
+) -> dict[str, str]:
+    """Return the parts of a file that depend on its method and backbone, by their names in the templates."""
+    is_logistic = method == "logistic"
+    lines = [] if objective == "single_label" else [f"objective: {objective}"]
+    lines.append(f"method: {method}  # others: quorate list method")
+    lines += [labels_text(classes, images)] if is_logistic else []
+    return {
+        "backbone": _backbone_text(backbone),
+        "inner_blocks": _INNER_BLOCKS if is_logistic and backbone not in BUNDLED else "",
+        "method": "\n".join(lines),
+        "ending": ENDINGS.get(method, "  versions: 20"),
+        "evaluate": PERSONAL if is_logistic else "",
+    }
+
+
+def _backbone_text(backbone: str) -> str:
+    if backbone in BUNDLED:
+        return backbone
+    name, params = pinned(backbone), PARAMS if backbone.partition("@")[0] == PHOTOS else OTHER_PARAMS
+    name = name if re.fullmatch(r"[\w./@-]+", name) else json.dumps(name)
+    return f"{{name: {name}, params: {params}}}"

@@ -1,0 +1,73 @@
+"""`quorate init` with --fields, --method and --backbone."""
+
+from pathlib import Path
+
+import pytest
+
+import quorate
+from quorate.schemas.errors import ConfigError
+from quorate.workers import plugins
+from tests.support.layouts import found, photos, roles_shown, run_init, table
+
+NEED_PUBLIC = {"feddf", "fedmd", "perada"}
+ROLES = {"folder1": "owner", "folder2": "class"}
+
+
+@pytest.fixture(autouse=True)
+def images(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    photos("data/{o}/{c}/{i}.png", c=("house", "tree"))
+
+
+def test_a_plain_layout_lists_its_fields_only_on_request_and_on_the_page(capsys):
+    said = run_init("data")
+    assert not roles_shown(said) and "--fields" in said and "2 values" in Path("data.preview.html").read_text()
+    Path("data.yaml").write_text("edited")
+    assert roles_shown(run_init("data", "--fields")) == ROLES and Path("data.yaml").read_text() == "edited"
+    quorate.init("data", fields=True)
+    assert roles_shown(capsys.readouterr().err) == ROLES
+
+
+def test_a_warning_that_a_role_can_cure_lists_the_fields():
+    photos("leaky/{s}/{c}/patient{c}{p}_{i}.png", i=range(2))
+    assert roles_shown(run_init("leaky", "--role", "group=name:1"))["folder1"] == "split"
+
+
+@pytest.mark.slow
+@pytest.mark.sample(4)
+@pytest.mark.parametrize("method", sorted({*plugins.names("quorate.workers.methods")} - NEED_PUBLIC))
+def test_each_method_gets_a_file_that_passes_the_check(method):
+    e = found("data", "--method", method).experiment
+    of_logistic = (e.model.inner_blocks, e.rounds.tolerance, "use_all_labels" in Path("e.yaml").read_text())
+    assert e.method.name == method and set(map(bool, of_logistic)) == {method == "logistic"}
+    assert not quorate.check(quorate.init("data", method=method, backbone="tiny")).problems
+
+
+@pytest.mark.slow
+def test_fedclip_runs_without_an_edit():
+    run_init("data", "--method", "fedclip", "--backbone", "tiny")
+    result = quorate.run("data.yaml", verbose=False)
+    assert result.version == 20 and [row["accepted"] for row in result.clients] == [20, 20]
+
+
+def test_another_backbone_of_the_hub_is_not_quantised():
+    params = quorate.init("data", backbone="some/clip@main")["model"]["backbone"]["params"]
+    assert (params["repo"], params["precision"]) == ("some/clip@main", "auto")
+
+
+@pytest.mark.parametrize(
+    "words",
+    [
+        "data --method fedclp",
+        "data --backbone ViT-B/32",
+        "data --site --method fedclip",
+        "tags.csv --method logistic",
+        "data --method fedclip --backbone tiny --rename house=qxa --rename tree=qxb",
+        *(f"data --method {name}" for name in sorted(NEED_PUBLIC)),
+    ],
+)
+def test_what_cannot_run_is_refused_and_writes_nothing(words):
+    table("tags.csv", "path,labels", "data/{o}/house/{i}.png,house;tree", "data/{o}/tree/{i}.png,tree")
+    with pytest.raises(ConfigError):
+        run_init(*words.split())
+    assert not list(Path().glob("*.*ml"))
