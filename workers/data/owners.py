@@ -13,6 +13,7 @@ from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.experiment import Data
 from quorate.schemas.names import matching_name
 from quorate.schemas.objective import IN_WORDS, Objective
+from quorate.schemas.short_names import short_names
 from quorate.schemas.validation_errors import suggestion
 from quorate.workers.data._shared_groups import Overlap, overlaps
 from quorate.workers.data._validation_units import ValidationUnits, validation_units
@@ -120,6 +121,16 @@ class Owners:
             if (self.objective, wanted) == ("multi_label", "single_label"):
                 hint += "; label_columns with one class for each image need `one_hot: true`"
             raise ConfigError(f"the data have {IN_WORDS[self.objective]}, but the objective is {wanted}", hint=hint)
+
+    def short_names(self, data: Data | None) -> dict[str, str]:
+        """Return the names that people see, by id."""
+        return short_names(data.model_dump() if data else None, self.clients, self.held_out, self.classes)
+
+    def for_display(self, data: Data | None) -> "Owners":
+        """Return the owners under these names."""
+        names = self.short_names(data)
+        clients = (replace(owner, name=names.get(name, name)) for name, owner in self.clients.items())
+        return replace(self, clients={owner.name: owner for owner in clients})
 
     def find(self, name: str) -> Owner:
         """A client or the owner of a held-out domain. Raises DataError."""
