@@ -83,7 +83,7 @@ class Loop:
         """
         self.replayed, self.invite_again = False, invite_again
         self.versions.load(commit)
-        self.simulator.start_at(commit.began)
+        self.simulator.start_at(commit.began, {client for d in commit.descriptions for client in d.clients})
         self.dispatcher.undecided.clear()
         self.refinement.merged.clear()
         self.publisher.find_documents()

@@ -2,10 +2,12 @@
 
 import os
 from collections.abc import Callable, Iterable
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from typing import Any
 
+from quorate.infra import settings
 from quorate.infra.formats.yaml_files import DEEPEST, Document
 from quorate.orchestrator.experiment import starting_model
 from quorate.orchestrator.experiment.compatibility import incompatibility
@@ -21,12 +23,14 @@ from quorate.orchestrator.experiment.plugin_list import FAMILIES
 from quorate.orchestrator.experiment.privacy_rules import privacy_conflicts
 from quorate.schemas.adapter import AdapterFacts
 from quorate.schemas.base import Choice
-from quorate.schemas.errors import ConfigError, PluginError
+from quorate.schemas.errors import ConfigError, DataError, PluginError
 from quorate.schemas.experiment import MAX_CLIENTS_PER_TASK, Data, Experiment, Model, Simulate, with_default, with_fit
 from quorate.schemas.input_parsing import Location
+from quorate.schemas.short_names import owner_id
 from quorate.schemas.validation_errors import parse, shorten
 from quorate.workers import plugins
 from quorate.workers.class_texts import REAL_CLIP
+from quorate.workers.data.owners import owners_of, read_images
 from quorate.workers.models._base import Backbone
 from quorate.workers.orchestrator_plugins import Aggregator, Latency, Presence, Selector
 from quorate.workers.pipeline import Transform
@@ -74,7 +78,7 @@ def parse_experiment(document: Document, folder: Path) -> Experiment:
         experiment = experiment.model_copy(update={"data": data})
     start = Path.cwd() if "start_from" in changed else folder
     experiment = _with_private_counts(_with_inspection(_with_start(with_params(experiment, parsed), start)))
-    return _with_shared_tasks(_following_plugins(following_unit(experiment), changed))
+    return _with_shared_tasks(_following_plugins(following_unit(_with_owner_ids(experiment)), changed))
 
 
 def normalised(experiment: Experiment) -> Experiment:
@@ -169,6 +173,20 @@ def _with_inspection(experiment: Experiment) -> Experiment:
         return experiment
     backbone = Choice(name=model.backbone.name, params={**params, "inspect_tower": True})
     return experiment.model_copy(update={"model": model.model_copy(update={"backbone": backbone})})
+
+
+def _with_owner_ids(experiment: Experiment) -> Experiment:
+    """Return the experiment with ids for the owners of the method's `adapters`. Only the data can tell these."""
+    data, method = experiment.data, experiment.method.model_copy(deep=True)
+    is_by_domain = data and data.partition and data.partition.name == "by_domain"
+    if not (data and is_by_domain and ":" not in method.name and "adapters" in method.params):
+        return experiment
+    with suppress(ConfigError, DataError):  # the check of the data reports it
+        owners = owners_of(read_images(data, settings.read().cache), data, seed=experiment.seed)
+        for adapter in method.params["adapters"].values():
+            if "clients" in adapter:
+                adapter["clients"] = [owner_id(name, owners.clients | owners.held_out) for name in adapter["clients"]]
+    return experiment.model_copy(update={"method": method})
 
 
 def _with_private_counts(experiment: Experiment) -> Experiment:

@@ -15,6 +15,7 @@ from quorate.infra.clock import TimerQueue
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.schemas.base import derive
 from quorate.schemas.run_records import OpenTask
+from quorate.schemas.short_names import owner_id
 
 
 @dataclass
@@ -37,6 +38,7 @@ class Simulator:
     scale: float
     began: float = 0.0
     _changes: dict[str, "_Changes"] = field(default_factory=dict)
+    _clients: Collection[str] = ()
     _seen: _Seen = field(default_factory=_Seen)
 
     @classmethod
@@ -45,16 +47,19 @@ class Simulator:
         simulate = plan.experiment.simulate
         return cls(plan, 1.0 if virtual or simulate is None else simulate.time_scale)
 
-    def start_at(self, at: float) -> None:
-        """Set the time of version 0, at which presence starts."""
-        self.began = at
+    def start_at(self, at: float, clients: Collection[str] = ()) -> None:
+        """Set the time of version 0, at which presence starts, and the ids of all clients."""
+        self.began, self._clients = at, clients
         self._changes.clear()
         self._seen = _Seen()
 
     def unknown(self, clients: Collection[str]) -> dict[str, list[str]]:
         """Names in the parameters of presence and latency that no client has, by plugin family."""
         named = {"presence": self.plan.presence.named, "latency": self.plan.latency.named}
-        unknown = {family: sorted(names - set(clients)) for family, names in named.items()}
+        unknown = {
+            family: sorted(name for name in names if owner_id(name, clients) not in clients)
+            for family, names in named.items()
+        }
         return {family: names for family, names in unknown.items() if names}
 
     def due(self, task: OpenTask, arrived: float) -> float:
@@ -100,17 +105,22 @@ class Simulator:
                 del seen.away[client]
         return seen.away
 
+    def _as_named(self, client: str, named: Collection[str]) -> str:
+        """Return the client's short name if a plugin's parameters use that, and else its id."""
+        short = client.removesuffix("-0")
+        return short if client not in named and short in named and owner_id(short, self._clients) == client else client
+
     def _of(self, client: str) -> "_Changes":
         if client not in self._changes:
             random = Random(derive(self.plan.experiment.seed, "presence", client))
-            moments = self.plan.presence.changes(client, random)
+            moments = self.plan.presence.changes(self._as_named(client, self.plan.presence.named), random)
             self._changes[client] = _Changes(self.began + moment * self.scale for moment in moments)
         return self._changes[client]
 
     def _seconds(self, client: str, base: int) -> float:
         seed = self.plan.experiment.seed
         owner, task = Random(derive(seed, "speed", client)), Random(derive(seed, "latency", client, base))
-        return float(self.plan.latency.seconds(client, base, owner, task))
+        return float(self.plan.latency.seconds(self._as_named(client, self.plan.latency.named), base, owner, task))
 
 
 class _Changes:

@@ -6,7 +6,7 @@
 import os
 import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
@@ -16,6 +16,7 @@ from quorate.infra import files
 from quorate.infra.file_status import exists
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.run_records import Event
+from quorate.schemas.short_names import short_names_in
 
 FILE = "journal.jsonl"
 LONGEST = 64 * 2**20
@@ -63,6 +64,13 @@ def read_beginning(folder: Path) -> list[Event]:
         if event.event == "described":
             break
     return found
+
+
+def read_short_names(folder: Path) -> dict[str, str]:
+    """Return the short names of the owners of a run's folder; none if its journal cannot be read."""
+    with suppress(ConfigError):
+        return short_names_in(read_beginning(folder))
+    return {}
 
 
 def read_ends(folder: Path) -> list[Event]:

@@ -11,6 +11,7 @@ from quorate.schemas.base import digest
 from quorate.schemas.errors import CodecError, ConfigError
 from quorate.schemas.messages import BlobRef
 from quorate.schemas.run_records import Event
+from quorate.schemas.short_names import owner_id
 from quorate.schemas.site_records import KeptEvaluation
 from quorate.workers.governance.kept_results import MODEL, PERSONAL, PRIVATE, KeptResults
 
@@ -63,6 +64,7 @@ def snapshot(results: KeptResults, run: str, version: int | None, client: str | 
     groups = results.read(run, version)
     stored = {kept.group: _tensors(file) for file, kept in groups.items()}
     everything = {name: tensor for tensors in stored.values() for name, tensor in tensors.items()}
+    client = client and owner_id(client, [name for kept in groups.values() for name in kept.clients])
     own, more = _personal_files(everything, client)
     events = journal(evaluations_up_to(results, run, version))
     for event in events:

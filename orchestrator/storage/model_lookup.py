@@ -22,6 +22,7 @@ from quorate.orchestrator.storage.journal import read_ends
 from quorate.orchestrator.storage.run_folder import ADAPTER, BEST, FOLDER, adapter_in, is_of_run_folder
 from quorate.orchestrator.storage.snapshots import Snapshot, StoredRun
 from quorate.schemas.errors import BlobError, CodecError, ConfigError, SettingsError
+from quorate.schemas.short_names import owner_id
 from quorate.schemas.validation_errors import shorten, suggestion
 from quorate.workers.governance.kept_results import KeptResults
 from quorate.workers.governance.site_file import site_here
@@ -154,10 +155,11 @@ def _identity(model: Path | Snapshot, wanted: Wanted) -> object:
     if isinstance(model, Path) and not is_file(model):
         return None
     adapter = _adapter(model)
+    client = owner_id(wanted.client or "", [*adapter.facts.groups, adapter.facts.client or ""])
     with suppress(ConfigError):
-        adapter = of_group(adapter, wanted.group or adapter.facts.groups.get(wanted.client or ""))
+        adapter = of_group(adapter, wanted.group or adapter.facts.groups.get(client))
     facts = adapter.facts
-    if wanted.client and facts.client in (None, wanted.client) and not facts.adaptations:
+    if client and facts.client in (None, client) and not facts.adaptations:
         # A run keeps the client's own tensors elsewhere.
         return facts.run, facts.version, fingerprint(shared_part(adapter))
     return facts.sha256, facts.backbone_fingerprint, facts.classes, facts.thresholds, facts.doubt

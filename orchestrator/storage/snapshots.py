@@ -22,6 +22,7 @@ from quorate.schemas.events import FinishedEvent, StartedEvent, first, of_type
 from quorate.schemas.experiment import Setting
 from quorate.schemas.messages import ALL, OWN
 from quorate.schemas.run_records import Commit, Event, home
+from quorate.schemas.short_names import owner_id
 from quorate.schemas.splits import SplitRecord
 
 if TYPE_CHECKING:
@@ -162,11 +163,12 @@ class StoredRun:
         except BlobMissing:
             return None
         events, final = [e for e in commits.journal() if e.event != "finished"], commits.final()
+        groups = {name: home(name, commit.assignment, tensors) for d in commit.descriptions for name in d.clients}
+        client = client and owner_id(client, groups)
         more = dict(self._personal_files(commit, events, client))
         own = {name: blob for name, blob in commit.private.items() if name == client}
         private = {n: b.sha256 for n, b in own.items() if b.key.startswith(OWN) or personal_models.file_name(b) in more}
         events.append(last_event(events[-1], version, final.status if final else "unfinished", private))
-        groups = {name: home(name, commit.assignment, tensors) for d in commit.descriptions for name in d.clients}
         split = Setting.model_validate_json(commits.blobs.get((commits.last() or commit).setting)).split
         return Snapshot(commits.run, events, tensors, groups, more, split)
 

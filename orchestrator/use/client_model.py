@@ -8,12 +8,12 @@ from pydantic import ValidationError
 
 from quorate.infra import files, settings
 from quorate.infra.blobs import BlobStore, verified
-from quorate.infra.file_status import is_file
+from quorate.infra.file_status import is_file, matching
 from quorate.infra.runtime import connect_blobs
 from quorate.orchestrator.formatting import listed
 from quorate.orchestrator.storage import personal_models, run_folder
 from quorate.orchestrator.storage.commits import Commits
-from quorate.orchestrator.storage.journal import read_journal
+from quorate.orchestrator.storage.journal import read_journal, read_short_names
 from quorate.orchestrator.storage.model_lookup import Wanted
 from quorate.orchestrator.storage.outages import warn_once
 from quorate.orchestrator.storage.snapshots import is_snapshot
@@ -21,10 +21,11 @@ from quorate.schemas._doubt import Doubt
 from quorate.schemas.adapter import PERSONAL, PRIVATE
 from quorate.schemas.errors import BlobError, CodecError, ConfigError, StoreError
 from quorate.schemas.evaluations import Evaluations
-from quorate.schemas.events import FinishedEvent, of_type
+from quorate.schemas.events import DescribedEvent, FinishedEvent, first, of_type
 from quorate.schemas.experiment import with_fit
 from quorate.schemas.messages import OWN, BlobRef
 from quorate.schemas.run_records import Event, home
+from quorate.schemas.short_names import owner_id, shortened
 from quorate.workers.execution.private_state import PrivateFiles
 from quorate.workers.governance.site_file import site_here
 from quorate.workers.inference.adapter_file import Adapter, by_group, of_group
@@ -62,19 +63,24 @@ def adapter_for(file: Path, wanted: Wanted) -> Adapter:
     if group is not None:
         raise ConfigError("an owner has its own variant", hint="name either the owner or the variant")
     if adapter.facts.client is not None:
-        if adapter.facts.client != client:
+        if adapter.facts.client != owner_id(client, [adapter.facts.client]):
             raise ConfigError(f"this is the personal model of {adapter.facts.client}, not of {client}")
         return adapter
     if adapter.facts.adaptations:
         raise ConfigError("an adapted model is the same for everybody", hint="do not name an owner")
-    return _from_run(adapter, file.parent, client, plugins, site)
+    try:
+        return _from_run(adapter, file.parent, client, plugins, site)
+    except ConfigError as error:
+        error.message, error.hint = shortened((error.message, error.hint), read_short_names(file.parent))
+        raise
 
 
 def _exported_for(client: str | None, file: Path) -> Path | None:
     """The client's own file in the export that this file belongs to, if it has one."""
     if client is None or file.name != run_folder.ADAPTER:
         return None
-    return run_folder.adapter_in(file.parent / CLIENTS / client)
+    folder = file.parent / CLIENTS
+    return run_folder.adapter_in(folder / owner_id(client, [path.name for path in matching(folder, "*")]))
 
 
 def _from_run(
@@ -82,7 +88,7 @@ def _from_run(
 ) -> Adapter:
     """The model of a client, by the journal in the folder of its run."""
     events = read_journal(folder)
-    _check_client(adapter, events, client)
+    client = _known_client(adapter, events, client)
     trained = _of_client(adapter, events, client, plugins, site=site, folder=folder)
     if model := personal_models.references(events, adapter.facts.version).get(client):
         if model.key.startswith(OWN):
@@ -99,15 +105,17 @@ def _from_run(
     return trained
 
 
-def _check_client(adapter: Adapter, events: list[Event], client: str) -> None:
-    """Raises ConfigError unless the run is known to have this client."""
+def _known_client(adapter: Adapter, events: list[Event], client: str) -> str:
+    """Return the id of a client. Raises ConfigError unless the run is known to have it."""
     clients = sorted(Evaluations(events).clients) or sorted(adapter.facts.groups)
     if not clients:
         hint = f"name the whole folder of run {adapter.facts.run}, with its journal"
         raise ConfigError(f"the adapter file alone does not lead to the model of {client}", hint=hint)
+    client = owner_id(client, [*clients, *first(events, DescribedEvent).held_out])
     if client not in clients:
         hint = f"there are {listed(clients, MOST_NAMED)}"
         raise ConfigError(f"run {adapter.facts.run} has no owner {client}", hint=hint)
+    return client
 
 
 def _in_folder(folder: Path, model: BlobRef) -> Tensors:
