@@ -62,17 +62,18 @@ def check_experiment(plan: Plan, environment: Settings, findings: Findings) -> N
     else:
         with findings.step("reading the data") as status:
             images, owners = preflight.read_data(experiment, environment)
-            findings.warnings += data_warnings(images, owners)
+            findings.warnings += data_warnings(images, owners.for_display(experiment.data))
             if earlier := starting_model.earlier_run(experiment):
                 owners = _owners_after(earlier, Splitter.of(experiment, experiment.data), images, findings)
                 facts = starting_model.read(str(experiment.start_from)).facts
                 findings.warnings += _earlier_classes.warnings(facts, experiment, plan.method, owners.classes)
             classes, paths = starting_model.classes_of(experiment, owners.classes), images.paths
-            _check_images(owners, findings, status, decoded=experiment.data.params.get("on_unreadable") == "skip")
+            shown = owners.for_display(experiment.data)
+            _check_images(shown, findings, status, decoded=experiment.data.params.get("on_unreadable") == "skip")
             findings.problems += preflight.data_problems(experiment, owners)
             for name in sorted(plan.method.named - {*owners.clients, *owners.held_out}):
                 message = f"the method's parameters name the owner {name}, which nobody has"
-                findings.problems.append(ConfigError(message, hint=f"the owners are {listed([*owners.clients])}"))
+                findings.problems.append(ConfigError(message, hint=f"the owners are {listed([*shown.clients])}"))
     findings.warnings += [*plan.warnings, *privacy_warnings(plan), *preflight.floor_warnings(plan)]
     findings.summary.append(f"Method {experiment.method.name} on {backbone_name(experiment)}{_protection(experiment)}.")
     is_loaded = _check_backbone(plan, classes, environment, findings)

@@ -61,7 +61,7 @@ def _page(confirmation: Confirmation, name: str, lines: Sequence[str], asked: As
     return reading_page(
         name,
         confirmation.trial.images,
-        confirmation.trial.owners,
+        confirmation.trial.owners.for_display(confirmation.trial.data),
         lines=lines,
         left_out=confirmation.left_out(),
         fields=_described(confirmation.rows),

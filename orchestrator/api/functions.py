@@ -21,12 +21,13 @@ from quorate.orchestrator.api.starting_message import print_starting
 from quorate.orchestrator.experiment.shipped import shipped
 from quorate.orchestrator.formatting import plain, print_warning
 from quorate.orchestrator.reports import comparison
-from quorate.orchestrator.storage.journal import read_journal
+from quorate.orchestrator.storage.journal import read_journal, read_short_names
 from quorate.orchestrator.storage.model_lookup import Wanted
 from quorate.orchestrator.use.result_lookup import find_result
 from quorate.schemas.errors import AggregationError, Cancelled, ConfigError, QuorumError, RunFailed
 from quorate.schemas.experiment import Experiment, Model
 from quorate.schemas.input_parsing import parse_input
+from quorate.schemas.short_names import shortened
 
 if TYPE_CHECKING:
     from quorate.orchestrator.api.progress import Progress
@@ -122,7 +123,8 @@ def run(
     if report.status != "finished":
         kinds = {kind.code: kind for kind in (QuorumError, AggregationError)}
         error = Cancelled if report.status == "cancelled" else kinds.get(report.code, RunFailed)
-        raise error(report.reason or f"run {report.run} was {report.status}", hint=f"see quorate.load({report.run!r})")
+        reason = shortened(report.reason, read_short_names(folder))
+        raise error(reason or f"run {report.run} was {report.status}", hint=f"see quorate.load({report.run!r})")
     return Result(folder, plugins=None)
 
 
@@ -229,7 +231,7 @@ def evaluate(
         models = [_opened(named, stack) for named in (model, against) if named is not None]
         found = evaluation.evaluate(models, Path(images), choices, [by] if isinstance(by, str) else by, site)
     if html is not None:
-        evaluation.write_page(found, Path(html).expanduser())
+        evaluation.write_page(shortened(found, read_short_names(models[0].file.parent)), Path(html).expanduser())
     return found
 
 

@@ -28,6 +28,7 @@ from quorate.schemas.events import StartedEvent, first
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.report import Report
 from quorate.schemas.run_records import Event, LedgerEntry
+from quorate.schemas.short_names import short_names_in, shortened
 
 if TYPE_CHECKING:
     import numpy as np
@@ -85,7 +86,7 @@ class Result:
     def _repr_html_(self) -> str:
         if not self._has_scores:
             return paragraph(f"{self.name}: version {self.version}, without the scores of its run")
-        return of_result(self.details, self.clients)
+        return of_result(*shortened((self.details, self.clients), short_names_in(self._events)))
 
     @cached_property
     def details(self) -> Report:
@@ -151,7 +152,7 @@ class Result:
     @property
     def verdicts(self) -> list[str]:
         """Sentences on where the model fails, where joining has helped or hurt, and what `start_from` has changed."""
-        return list(verdicts(self.details))
+        return list(verdicts(shortened(self.details, short_names_in(self._events))))
 
     @property
     def questions(self) -> list[Row]:

@@ -35,7 +35,7 @@ def plot(experiment: Path, out: Path | None, overrides: tuple[str, ...]) -> None
     except ImportError as e:
         raise ConfigError(f"a picture needs matplotlib: {e}", hint="pip install matplotlib scipy") from None
     loader.plan(read)
-    owners = preflight.read_owners(read, settings.read())
+    owners = preflight.read_owners(read, settings.read()).for_display(read.data)
     if not owners.classes:
         raise ConfigError("images with captions have no classes to plot", hint="quorate check counts them by owner")
     write_whole(out, label_skew.draw(owners, read.name, out.suffix.lower().removeprefix(".")))

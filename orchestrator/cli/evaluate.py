@@ -19,8 +19,10 @@ from quorate.orchestrator.cli.options import FILE, JSON, SiteName
 from quorate.orchestrator.cli.result_options import MODEL, MODEL_NAME, opened_model
 from quorate.orchestrator.formatting import print_error, print_warning
 from quorate.orchestrator.reports._evaluation_text import next_step, print_ending, print_evaluation, result
+from quorate.orchestrator.storage.journal import read_short_names
 from quorate.orchestrator.storage.model_lookup import Wanted
 from quorate.schemas.errors import ConfigError
+from quorate.schemas.short_names import shortened
 
 if TYPE_CHECKING:
     from quorate.schemas._scored import Evaluation
@@ -71,7 +73,7 @@ def evaluate(model: str, images: Path | None, html: str | None, as_json: bool, *
 
         wanted = Wanted(model, options["version"], options["best"], group=options["group"], plugins=options["plugins"])
         sys.exit(0 if ask_sites(wanted, sites, overrides, page, as_json=as_json) else 1)
-    found, can_adapt = _evaluated(model, images, options, page, quiet=as_json)
+    found, can_adapt = _evaluated(model, images, options, page, as_json=as_json)
     if as_json:
         click.echo(found.model_dump_json(indent=2))
     else:
@@ -117,7 +119,7 @@ def _check_options(
 
 
 def _evaluated(
-    model: str, images: Path, options: dict[str, Any], page: Path | None, *, quiet: bool
+    model: str, images: Path, options: dict[str, Any], page: Path | None, *, as_json: bool
 ) -> tuple["Evaluation", bool]:
     """The scores, and whether `quorate adapt` takes the model."""
     from quorate.orchestrator.monitoring._encoding_status import showing_encoding  # noqa: PLC0415
@@ -131,11 +133,12 @@ def _evaluated(
         if other:
             second = replace(wanted, run=other, group=group, client=client, best=False, version=None)
             models.append(stack.enter_context(opened_model(second, is_compared=True)))
-        with showing_encoding(quiet=quiet):
+        with showing_encoding(quiet=as_json):
             found = evaluation.evaluate(models, images, choices, by, wanted.site)
+        shown = shortened(found, read_short_names(models[0].file.parent))
         can_adapt = models[0].classifier.module.cached and models[0].adapter.facts.objective == "single_label"
     for note in found.notes[len(models[0].notes) :]:  # those on the model are printed already
         echo(note, err=True)
     if page:
-        evaluation.write_page(found, page)
-    return found, can_adapt
+        evaluation.write_page(shown, page)
+    return found if as_json else shown, can_adapt

@@ -21,11 +21,13 @@ from quorate.orchestrator.formatting import listed, print_error, stdout
 from quorate.orchestrator.reports import short_report
 from quorate.orchestrator.reports.screen import screen
 from quorate.orchestrator.storage import keys
+from quorate.orchestrator.storage.journal import read_short_names
 from quorate.orchestrator.storage.more_versions import is_extension
 from quorate.orchestrator.storage.run_folder import FOLDER, read_report
 from quorate.schemas.earlier_defaults import as_stored
 from quorate.schemas.errors import ConfigError, QuorateError
 from quorate.schemas.experiment import Experiment
+from quorate.schemas.short_names import shortened
 from quorate.schemas.validation_errors import parse
 
 MAX_SEEDS = 1000
@@ -67,7 +69,8 @@ def _print_worries(runs: Sequence[str]) -> None:
     """Print each worry once, with its runs unless all have it. It goes to stderr, so stdout has only the comparison."""
     having = defaultdict[str, dict[str, str]](dict)
     for run in runs:
-        for worry in short_report.worries(read_report(FOLDER / run / "report.json")):
+        report = shortened(read_report(FOLDER / run / "report.json"), read_short_names(FOLDER / run))
+        for worry in short_report.worries(report):
             having[_FIGURE.sub("", worry)].setdefault(run, worry)
     worries = [_merged(own, len(runs)) for own in having.values()]
     if lines := screen([], worries, [], stdout().width, "quorate report RUN --verbose", height=_WORRY_LINES):
@@ -125,5 +128,5 @@ def _run_seed(experiment: Experiment, name: str, *, quiet: bool, verbose: bool) 
     report, _ = launcher.launch(experiment, name=name, quiet=quiet, verbose=verbose)
     if report.status == "finished":
         return 0
-    print_error(f"{report.run} {report.status}: {report.reason}")
+    print_error(f"{report.run} {report.status}: {shortened(report.reason, read_short_names(FOLDER / report.run))}")
     return 1

@@ -21,6 +21,7 @@ from quorate.orchestrator.storage.keys import valid_run_name
 from quorate.orchestrator.storage.run_folder import FOLDER
 from quorate.schemas.errors import ConfigError, RunFailed, SettingsError
 from quorate.schemas.events import StartedEvent, first
+from quorate.schemas.short_names import shortened
 from quorate.schemas.timeline import RunTimeline, TimelineRound
 
 
@@ -68,7 +69,7 @@ def report(
     elif is_plain:
         _print_run(catalog, catalog.timeline(name), verbose=verbose)
     else:
-        _print(catalog.timeline(name), version, as_json)
+        _print(shortened(catalog.timeline(name), {} if as_json else catalog.short_names(name)), version, as_json)
     warn_if_incomplete(catalog)
 
 
@@ -88,6 +89,7 @@ def _print_run(catalog: RunCatalog, run: RunTimeline, *, verbose: bool) -> None:
         started = first(events, StartedEvent)
         with suppress(RunFailed):  # it was cancelled while no loop was there to record that
             run = run.model_copy(update={"report": summary.build_report(run.run, events, None)})
+    run = shortened(run, catalog.short_names(run.run))
     if run.report and not verbose:
         plain_text.print_summary(run.report, FOLDER / run.run, console, started=started)
         return

@@ -11,8 +11,10 @@ from quorate.orchestrator import formatting
 from quorate.orchestrator.api.starting_message import starting
 from quorate.orchestrator.cli.options import EXPERIMENT, REPORT_JSON, RUN_NAME, SEEDS, SET, VERBOSE
 from quorate.orchestrator.reports import plain_text
+from quorate.orchestrator.storage.journal import read_short_names
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.report import Report
+from quorate.schemas.short_names import shortened
 
 
 @click.command()
@@ -86,7 +88,6 @@ def print_result(
     """Print the summary of a run that has ended. verbose: with all figures. file: of its experiment."""
     if as_json:
         click.echo(report.model_dump_json(indent=2))
-    elif verbose:
-        plain_text.print_everything(report, folder, formatting.stdout(), file)
     else:
-        plain_text.print_summary(report, folder, formatting.stdout(), file)
+        show = plain_text.print_everything if verbose else plain_text.print_summary
+        show(shortened(report, read_short_names(folder)), folder, formatting.stdout(), file)

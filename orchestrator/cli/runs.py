@@ -19,9 +19,12 @@ from quorate.orchestrator.reports import _descent, absences, site_results, site_
 from quorate.orchestrator.reports.run_catalog import RunCatalog
 from quorate.orchestrator.service.follower import NO_ROOM, obstacle
 from quorate.orchestrator.service.spool import Job, Spool
+from quorate.orchestrator.storage.journal import read_short_names
+from quorate.orchestrator.storage.run_folder import FOLDER
 from quorate.schemas.errors import QuorateError, SettingsError
 from quorate.schemas.events import Trouble, WaitingEvent, first
 from quorate.schemas.experiment import SiteData
+from quorate.schemas.short_names import shortened
 from quorate.schemas.timeline import RunTimeline
 from quorate.workers.governance.site_file import site_here
 
@@ -106,7 +109,8 @@ def _print_holders(catalog: RunCatalog, owner: str, *, as_json: bool) -> None:
     if as_json:
         click.echo(json.dumps([{"run": run, "why": why} for run, why in found.items()], indent=2))
     else:
-        others = sorted({name for line in known.values() for run in line for name in run.owners or ()})
+        ids = {name: [own for run in line for own in run.owners or ()] for name, line in known.items()}
+        others = sorted({own for name in known for own in shortened(ids[name], catalog.short_names(name))})
         nothing = f"no run here has learned from {owner} (the owners are: {formatting.listed(others) or 'none'})"
         lines = [f"{run}: {why}" for run, why in found.items()] or [nothing]
         formatting.print_lines(formatting.stdout(), "\n".join(lines))
@@ -125,7 +129,8 @@ def _row(catalog: RunCatalog, spool: Spool, name: str, to_do: list[Action], *, i
         if job.is_open() or not is_stored:
             return _submitted(spool, job, to_do)
         summary = catalog.summary(name)
-        return Row(summary, catalog.scores(summary), _remark(summary))
+        names = read_short_names(FOLDER / name) if summary.status == "failed" else {}
+        return Row(summary, catalog.scores(summary), shortened(_remark(summary), names))
     except QuorateError as e:  # a run that cannot be read must not hide the others
         print_error(f"{name}: {e}")
         return None
@@ -167,7 +172,8 @@ def _footnotes(rows: list[Row]) -> Iterator[str]:
         yield "* of fewer owners"
     for run in (row.run for row in rows):
         if run.report and run.report.missing:
-            yield f"{run.run}: {'; '.join(absences.sentences(run.report.missing))}"
+            missing = shortened(run.report.missing, read_short_names(FOLDER / run.run))
+            yield f"{run.run}: {'; '.join(absences.sentences(missing))}"
 
 
 def _table(rows: list[Row]) -> Table:

@@ -4,7 +4,7 @@ It is made from the report and the journal of the run, so it holds nothing that 
 """
 
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from importlib.metadata import version
 from typing import Any
 
@@ -33,6 +33,7 @@ from quorate.schemas.experiment import Fit
 from quorate.schemas.objective import ACCURACY
 from quorate.schemas.report import Report
 from quorate.schemas.run_records import Event
+from quorate.schemas.short_names import short_names_in, shortened
 from quorate.workers.plugins import plugin_class
 
 PERSONAL_INCLUDED = (
@@ -127,6 +128,8 @@ class Score:
 
 def write(card: CardData) -> str:
     """The card as Markdown with the header of a model card."""
+    facts, report, events = shortened((card.facts, card.report, card.events), short_names_in(card.events))
+    card = replace(card, facts=facts, report=report, events=events)
     evaluations = Evaluations(card.events)
     scores = _scores(evaluations, card.facts.version)
     report = summary.at_version(card.report, card.events, card.facts.version)

@@ -23,6 +23,7 @@ from quorate.schemas.evaluations import mean
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.messages import ALL, OVERDUE, Split
 from quorate.schemas.run_records import Event
+from quorate.schemas.short_names import short_names, shortened
 from quorate.schemas.totals import Totals
 from quorate.workers.data.encoding_progress import REPORT_EVERY_S, EncodingRate, Step
 
@@ -77,6 +78,7 @@ class ProgressDisplay(LiveDisplay):
         self.waiting_until: float | None = None
         self.lock = threading.RLock()  # the panel and the reminder run in threads of their own
         self.panel = Group()
+        self.short_names: dict[str, str] = {}
         self.passing: list[str] = []
         self.is_brief = _SUMMARY_FOLLOWS.get() and not verbose
         super().__init__(console)  # last, because it renders the first panel
@@ -129,7 +131,7 @@ class ProgressDisplay(LiveDisplay):
         """Print whom the run waits for, or what it works on."""
         with self.lock:
             working = f"still working on version {min(self.version + 1, self.versions)}"
-            print_lines(self.console, plain(self._activity() or working))
+            print_lines(self.console, self._shown(self._activity() or working))
 
     # --- events
 
@@ -212,6 +214,8 @@ class ProgressDisplay(LiveDisplay):
             self._tell(f"asking {self._names(e.sites, 'sites')} what data they have, for at most {e.start_s:g} s")
 
     def _described(self, facts: events.DescribedEvent) -> None:
+        data = self.experiment.model_dump()["data"]
+        self.short_names = short_names(data, facts.clients, facts.held_out, facts.classes or ())
         splits = {client: Split.model_validate(split) for client, split in facts.clients.items()}
         images = sum(split.images for split in splits.values())
         held_out = f"; held out: {', '.join(facts.held_out)}" if facts.held_out else ""
@@ -289,18 +293,21 @@ class ProgressDisplay(LiveDisplay):
 
     # --- lines
 
+    def _shown(self, text: str) -> str:
+        return plain(shortened(text, self.short_names))
+
     def _print(self, text: str, *, always: bool = False) -> None:
         """Print a line. always: also on a quiet console."""
         quiet, self.console.quiet = self.console.quiet, self.console.quiet and not always
         self.restart_silence()
         self.printed_at = self.silent_since
-        print_lines(self.console, plain(text), wrap=self.console.is_terminal)
+        print_lines(self.console, self._shown(text), wrap=self.console.is_terminal)
         self.console.quiet = quiet
 
     def _tell(self, text: str) -> None:
         """Print a line that the summary replaces. If one follows on a terminal, only the panel shows the line."""
         if self.live and self.is_brief:
-            self.passing.append(plain(text))
+            self.passing.append(self._shown(text))
         else:
             self._print(text)
 
@@ -371,5 +378,5 @@ class ProgressDisplay(LiveDisplay):
         activity = self._activity() or f"accuracy of version {shown}: {self._accuracy(shown)}"
         warnings = [line for line in self.passing[:-_MOST_PASSING] if line.startswith("warning: ")]
         above = [*warnings[:SHOWN_REPEATS], *self.passing[-_MOST_PASSING:]] or [f"run {self.run}"]
-        below = filter(None, ((self._counts() + self._used(passed)).strip(), plain(activity)))
+        below = filter(None, ((self._counts() + self._used(passed)).strip(), self._shown(activity)))
         return Group(*map(Text, above), bars, *map(Text, below))

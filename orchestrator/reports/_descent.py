@@ -6,6 +6,7 @@ from quorate.orchestrator.reports.run_catalog import RunCatalog
 from quorate.orchestrator.storage._lineage import lineage
 from quorate.schemas._lineage import Ancestor
 from quorate.schemas.errors import QuorateError
+from quorate.schemas.short_names import owner_id
 
 Lineages = Mapping[str, Sequence[Ancestor]]
 """For each run: itself, and then its ancestors."""
@@ -28,12 +29,16 @@ def descendants(known: Lineages, run: str) -> list[str]:
     return [name for name, line in known.items() if name != run and any(a.run == run for a in line[1:])]
 
 
+def _has(run: Ancestor, owner: str) -> bool:
+    return run.has_owner(owner) or run.has_owner(owner_id(owner, run.owners or ()))
+
+
 def holders(known: Lineages, owner: str) -> Iterator[tuple[str, str]]:
     """The runs whose models have or may have learned from an owner's images, each with the reason."""
     for name, (own, *earlier) in known.items():
-        if own.has_owner(owner):
+        if _has(own, owner):
             yield name, f"{owner} trained in it"
-        elif source := next((a for a in earlier if a.has_owner(owner)), None):
+        elif source := next((a for a in earlier if _has(a, owner)), None):
             yield name, f"it descends from {source.run}, in which {owner} trained"
         elif earlier and earlier[-1].owners is None:
             yield name, f"perhaps: it descends from {earlier[-1].run}, whose owners are not on record"

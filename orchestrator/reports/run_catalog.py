@@ -23,7 +23,7 @@ from quorate.orchestrator.reports.absences import saved_report
 from quorate.orchestrator.reports.timeline import OpenRound, TimelineBuilder
 from quorate.orchestrator.storage import keys
 from quorate.orchestrator.storage.commits import LARGEST_EXPERIMENT, Commits
-from quorate.orchestrator.storage.journal import read_ends, read_journal
+from quorate.orchestrator.storage.journal import read_ends, read_journal, read_short_names
 from quorate.orchestrator.storage.lease import LEASE_S
 from quorate.orchestrator.storage.more_versions import is_resumable
 from quorate.orchestrator.storage.outages import warn_once
@@ -40,6 +40,7 @@ from quorate.schemas.errors import (
 from quorate.schemas.evaluations import mean
 from quorate.schemas.report import Report
 from quorate.schemas.run_records import Commit, Event
+from quorate.schemas.short_names import short_names_in
 from quorate.schemas.timeline import RunOwner, RunTimeline, TimelineRound
 from quorate.schemas.validation_errors import error_text
 
@@ -111,6 +112,12 @@ class RunCatalog:
             return read_journal(FOLDER / name)
         self._last_version(name)
         return Commits(name, self.blobs).journal()
+
+    def short_names(self, name: str) -> dict[str, str]:
+        """Return the names by which people know the owners of a run, by id."""
+        if exists(FOLDER / name / REPORT):
+            return read_short_names(FOLDER / name)
+        return short_names_in(Commits(name, self.blobs).beginning())
 
     def _is_saved(self, name: str) -> bool:
         """Whether `runs/` has the result of a run, which has not been resumed since it failed."""

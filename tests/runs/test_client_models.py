@@ -98,7 +98,7 @@ def test_check_finds_an_adapter_for_a_misspelt_client() -> None:
 
 def test_the_cure_is_named_where_there_is_no_such_model() -> None:
     for name, client, words in (
-        ("feddf", "ann", "run feddf has no owner ann (there are flat-0, noisy-0)"),
+        ("feddf", "ann", "run feddf has no owner ann (there are flat, noisy)"),
         ("fedavg", "flat-0", "fedavg has one model for all owners (do not name an owner)"),
     ):
         with pytest.raises(ConfigError) as error:

@@ -50,7 +50,7 @@ def test_check_run_and_report_lead_with_their_answer(type_: Type) -> None:
     checked, ran, reported = type_("check toy.yaml"), type_("run toy.yaml"), type_("report toy")
     for screen in (checked, ran, reported):
         assert_short(screen)
-    assert "3 owners: flat-0 (15 images)" in checked.words and "quorate run toy.yaml" in checked.text
+    assert "3 owners: flat (15 images)" in checked.words and "quorate run toy.yaml" in checked.text
     assert ran.lines == reported.lines and "quorate review toy.yaml" in ran.text
     assert "too few images to tell" in ran.words and "versions" in ran.output, "the panel was there"
     everything = type_("report toy --verbose")
@@ -67,7 +67,7 @@ def test_long_names_are_whole_and_fit(type_: Type, tmp_path: Path) -> None:
         assert_short(type_(line))
     everything = type_("report toy --verbose")
     assert not everything.overflowing and "…" not in everything.text, everything
-    assert "university-hospital-of-the-northern-district-lab-striped-0" in everything.lines
+    assert "university-hospital-of-the-northern-district-lab-striped" in everything.lines
 
 
 @pytest.mark.slow

@@ -358,7 +358,7 @@ def test_the_model_of_one_client_is_exported_alone(
     assert read_adapter(tmp_path / "made" / "adapter.safetensors").facts.client == "flat-0"
     assert not (tmp_path / "made" / "clients").exists()
     page = (tmp_path / "made" / "README.md").read_text()
-    assert "It is the model of the owner `flat-0`." in page and model_card.PERSONAL_MISSING not in page
+    assert "It is the model of the owner `flat`." in page and model_card.PERSONAL_MISSING not in page
 
 
 @pytest.mark.parametrize("name", ["another", "alone"])

@@ -253,7 +253,7 @@ def test_check_prints_the_resolved_experiment_and_what_the_data_hold(quorate: Qu
     assert (said.code, said.err) == (0, "")
     assert Experiment.model_validate(yaml.safe_load(said.out)).seed == 5
     # 3 classes of 5 images, of each of which 3 train, 1 is for validation and 1 for the test.
-    assert "# flat-0: 15 images of 3 classes: 9 train, 3 val, 3 test" in said.out.splitlines()
+    assert "# flat: 15 images of 3 classes: 9 train, 3 val, 3 test" in said.out.splitlines()
     assert "# striped: 15 images of 3 classes: held out, 15 test" in said.out.splitlines()
     fingerprint = ToyBackbone(ToyBackbone.Params()).fingerprint
     assert f"# backbone tests.support.toys:ToyBackbone: fingerprint {fingerprint[:12]}" in said.out.splitlines()
@@ -279,13 +279,13 @@ def test_a_run_leaves_a_folder_that_report_and_runs_show_again(quorate: Quorate,
     assert Event.model_validate_json((folder / "journal.jsonl").read_text().splitlines()[-1]).event == "finished"
     assert json.loads(metadata((folder / "adapter.safetensors").read_bytes())["sha256"]) == made.adapter_sha256
     table, listed = quorate("report", "toy", "--verbose"), quorate("runs")
-    assert "flat-0" in table.out and made.adapter_sha256 in table.out
+    assert "flat" in table.out and made.adapter_sha256 in table.out
     assert any(line.split()[:3] == ["toy", "finished", "1"] for line in listed.out.splitlines())
     assert [(r["run"], r["status"]) for r in json.loads(quorate("runs", "--json").out)] == [("toy", "finished")]
-    assert "counted flat-0, noisy-0" in table.out
+    assert "counted flat, noisy" in table.out
     one = TimelineRound.model_validate_json(quorate("report", "toy", "--version", "1", "--json").out)
     assert one == told.rounds[0] and set(one.counted) == {"flat-0", "noisy-0"}
-    assert "asked (2): flat-0, noisy-0" in quorate("report", "toy", "--version", "1").out
+    assert "asked (2): flat, noisy" in quorate("report", "toy", "--version", "1").out
     _mistake(quorate("report", "toy", "--version", "2"), "no version 2", "1 to 1")
     page = quorate("report", "toy", "--html")
     assert (page.code, page.out) == (0, "") and page.err.startswith("wrote toy.html")

@@ -37,7 +37,7 @@ def test_each_domain_is_an_owner_and_the_file_runs(folder: Path) -> None:
     text = Path("my-images.yaml").read_text()
     params = "{precision: int8, reduced_decoding: true}"
     assert re.search(r"backbone: {name: google/siglip-base-patch16-224@[0-9a-f]{40}, params: " + params + "}\n", text)
-    assert "# 3 classes: amber, blue, green\n" in text and "# 3 owners: flat-0, noisy-0, striped-0 (" in text
+    assert "# 3 classes: amber, blue, green\n" in text and "# 3 owners: flat, noisy, striped (" in text
     result = quorate.run(
         "my-images.yaml", model="tests.support.toys:ToyBackbone", rounds={"versions": 1}, verbose=False
     )

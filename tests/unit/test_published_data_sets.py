@@ -96,9 +96,9 @@ def test_check_says_what_a_whole_data_set_holds(tmp_path: Path, capsys: pytest.C
     assert said == [
         f"# Result: {EXPERIMENTS / 'pacs.yaml'} is ready.",
         f"# 7 classes: {', '.join(PACS)}",
-        "# art_painting-0: 35 images of 7 classes: 21 train, 7 val, 7 test",
-        "# cartoon-0: 35 images of 7 classes: 21 train, 7 val, 7 test",
-        "# photo-0: 35 images of 7 classes: 21 train, 7 val, 7 test",
+        "# art_painting: 35 images of 7 classes: 21 train, 7 val, 7 test",
+        "# cartoon: 35 images of 7 classes: 21 train, 7 val, 7 test",
+        "# photo: 35 images of 7 classes: 21 train, 7 val, 7 test",
         "# sketch: 35 images of 7 classes: held out, 35 test",
     ]
 

@@ -12,6 +12,7 @@ from quorate.orchestrator.discovery.decision import Decision
 from quorate.orchestrator.discovery.show.field_list import Row, folders_of, list_of, rows_of
 from quorate.orchestrator.discovery.show.summary import reading_lines
 from quorate.schemas.alike_images import Pair
+from quorate.schemas.short_names import shortened
 from quorate.workers.data.reading.neighbours import NeighbourRule
 
 SAME_SHAPES, SEVERAL = 0.9995, 3
@@ -37,7 +38,8 @@ class Confirmation:
     @cached_property
     def lines(self) -> tuple[str, ...]:
         """Where each role came from, what was left out, and the warnings."""
-        return (*reading_lines(self._decision, self._alike_images()), *folders_of(self.files, self.trial))
+        lines = reading_lines(self._decision, self._alike_images())
+        return (*shortened(lines, self.trial.owners.short_names(self.trial.data)), *folders_of(self.files, self.trial))
 
     @property
     def found(self) -> tuple[str, ...]:

@@ -154,7 +154,7 @@ def propose(
         data=_data_text(data, source, root),
         classes=_classes_text(found),
         partition=_partition_text(data.partition),
-        owners=f"{counted(len(owners.clients), 'owner')}: {listed(list(owners.clients))} ({note})",
+        owners=f"{counted(len(owners.clients), 'owner')}: {listed(list(owners.for_display(data).clients))} ({note})",
         hold_out=f"{_hold_out_text(data)}  # only tests on a domain, and never trains on it",
         reason=reason,
         fit=f"\n  fit: {fit}  # {why}" if fit else "",

@@ -9,6 +9,7 @@ from quorate.infra.settings import require_extra
 from quorate.schemas.comparison import Comparison
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.run_records import Event
+from quorate.schemas.short_names import short_names_in, shortened
 from quorate.schemas.timeline import RunTimeline
 
 if TYPE_CHECKING:
@@ -20,7 +21,8 @@ def write_page(timeline: RunTimeline, events: Sequence[Event], path: Path, pictu
     require_extra("a page", "jinja2", "matplotlib")
     from quorate.orchestrator.reports.html import data, page  # noqa: PLC0415
 
-    _write(page.render(data.page_data(timeline, list(events)), pictures), path)
+    timeline, events = shortened((timeline, list(events)), short_names_in(events))
+    _write(page.render(data.page_data(timeline, events), pictures), path)
 
 
 def write_comparison(comparison: Comparison, journals: Mapping[str, Sequence[Event]], path: Path) -> None:
