@@ -50,7 +50,7 @@ def test_a_finished_run_says_what_it_did(expected: Any) -> None:
     assert result.details.reliability.error_rate == 0.2
     listed = {run["run"]: (run["status"], run["version"]) for run in json.loads(command("runs", "--json"))}
     assert listed == {"finished": ("finished", 5), "interrupted": ("unfinished", 2)}
-    assert "north-0" in command("report", "finished")
+    assert " north " in command("report", "finished")
     assert "none missing" in command("audit", "finished")
 
 

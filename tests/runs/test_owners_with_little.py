@@ -40,7 +40,7 @@ def test_a_client_without_test_images_trains_and_its_accuracy_is_null(tmp_path: 
     assert final["one-0"] is None and final["many-0"] is not None
     assert outcome.report.accuracy.mean == outcome.report.accuracy.worst == final["many-0"]
     told = _told(asked, outcome.events)
-    assert "no test images, accuracy unknown: one-0\n" in told
+    assert "no test images, accuracy unknown: one\n" in told
     assert "version 2: accuracy mean" in told and "nan" not in told
 
 
