@@ -320,5 +320,5 @@ def test_an_exact_name_is_an_exception_from_a_pattern() -> None:
 def test_owners_in_another_script_are_shown_with_both_names(options: str) -> None:
     photos("data/{o}/{c}/{i}.png", o=["北京", "上海"])
     result = _with(options)
-    for name, owner in result.owners.clients.items():
+    for name, owner in result.owners.for_display(result.experiment.data).clients.items():
         assert f"{name} is {owner.images.paths[0].parts[-3]}" in result.said
