@@ -60,7 +60,10 @@ class PartialJoin(JoinedTable):
         return [path for path in paths if path not in taken and shared_folders(folders, path) == len(folders)]
 
     def _without_namesakes(self, found: ImagesByKey) -> ImagesByKey:
-        """Drop the rows whose folders are missing: if `D:/ann/1.png` is `ann/1.png`, `D:/bob/2.png` is not in `ann`."""
+        """Drop the rows of missing folders: if `D:/ann/1.png` is `ann/1.png`, `D:/bob/2.png` is not `ann/2.png`.
+
+        A foreign path starts with folders that its image lacks. It is missing if these lie in a known folder.
+        """
         foreign, known = dict[str, tuple[str, ...]](), set[tuple[str, ...]]()
         for key in filter(found.get, found):
             folders = _names(key)[:-1]
@@ -71,9 +74,10 @@ class PartialJoin(JoinedTable):
                 known |= {tuple(folders[:end]) for end in range(len(folders) - shared, len(folders) + 1)}
         kept = {key: paths for key, paths in found.items() if key not in foreign}
         taken = set(chain(*kept.values()))
+        names_repeat = len({_names(key)[-1] for key in found}) < len(found)
         for key, start in foreign.items():
-            top = 2 if not start[0] else int(start[0].endswith(":"))  # absolute paths lie below no relative one
-            is_missing = any(start[:end] in known for end in range(top, len(start)))
+            is_doubtful = names_repeat or not (start in known or _root_length(start))
+            is_missing = is_doubtful and any(start[:end] in known for end in range(_root_length(start), len(start)))
             if not is_missing and len(found[key]) == 1 and found[key][0] not in taken:
                 kept[key] = found[key]
                 if start not in known:
@@ -83,6 +87,11 @@ class PartialJoin(JoinedTable):
 
 def _names(key: str) -> list[str]:
     return [name for name in re.split(r"[/\\]+|\?d=", key) if name not in (".", "..")] or [""]
+
+
+def _root_length(folders: Sequence[str]) -> int:
+    """How many names say where an absolute path starts: 1 for `D:`, 2 for `/mnt`, and 0 for a relative path."""
+    return int(folders[0].endswith(":")) if folders[0] else 2
 
 
 def _identity(path: str) -> tuple[str, int]:
