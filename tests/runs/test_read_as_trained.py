@@ -20,7 +20,7 @@ from quorate.schemas.experiment import Data
 from quorate.workers.data.reading.data_params import recipe_of
 from tests.support import toys
 from tests.support.api_experiments import TOY
-from tests.support.layouts import photos, table
+from tests.support.layouts import expand, photos, table
 from tests.support.site_federation import Federation, command
 from tests.support.toys import paint
 
@@ -135,7 +135,7 @@ def test_the_table_of_the_run_beside_a_new_folder_does_not_label_it():
     [
         ({"groups": ["{group:2}"]}, "name:2"),
         ({"groups": "{group}/{group:2}"}, "folder-1+name:2"),
-        ({"layout": "{class}/{group:2}"}, "name:2"),
+        ({"layout": ["{class}/{group:2}"]}, "name:2"),
         ({"roles": {"group": "name:1..2"}}, "name:1..2"),
         ({"groups": [{"neighbours": 2}]}, "neighbours:2"),
         ({"groups": ["{group}_frame*"]}, "FIELD"),
@@ -192,8 +192,8 @@ def test_a_table_with_a_column_for_each_class_may_have_a_new_one():
     ("params", "line"),
     [
         ({"columns": {"label": "name"}}, "read as for training, with --column label=name"),
-        ({"columns": {"label": 3}}, "column of labels is not on record"),
-        ({"layout": "*/{class}_*"}, "warning: the run had --layout '**/{class}_*'"),
+        ({"columns": {"label": "3"}}, "column of labels is not on record"),
+        ({"layout": ["*/{class}_*"]}, "warning: the run had --layout '**/{class}_*'"),
     ],
 )
 def test_no_choice_of_classes_is_dropped_in_silence(params, line):
@@ -338,3 +338,56 @@ def test_the_next_step_of_adapt_keeps_what_decides_the_scores(model):
 
 def test_a_number_matches_with_and_without_its_decimal():
     assert model_names(["0.0", "1", "2.5"], ["0", "1.0", "2"]) == {"0.0": "0", "1": "1.0"}
+
+
+@pytest.mark.parametrize(
+    "params",
+    [
+        {"columns": {"label": "final", "group": "unit"}},
+        {"key": "path", "roles": {"class": "final", "group": "unit"}},
+        {"columns": {"label": "final"}, "groups": {"table": "units.csv", "image": "file", "column": "unit"}},
+    ],
+)
+def test_older_and_newer_runs_give_the_same_reading(params):
+    photos("new/{c}{i}.png", c="01")
+    table("new/t.csv", "file,label,final,unit", "0{i}.png,1,0,{i}", "1{i}.png,0,1,{i}")
+    images, _ = read("new", params | {"classes": {"0": "cat", "1": "dog"}})
+    assert images.classes == ("cat", "dog") and len(set(images.groups)) == 5
+    assert images.labels.tolist() == [int(path.name[0]) for path in images.paths]
+
+
+BOTH = '{"choices":["cat","dog"]}'
+
+
+@pytest.mark.parametrize(
+    ("objective", "params", "expected"),
+    [
+        ("multi_label", {"key": "image", "roles": {"labels": "choice"}}, {"cat": 9, "dog": 10}),
+        ("multi_label", {"columns": {"labels": "choice"}}, {"cat": 9, "dog": 10}),
+        ("single_label", {"key": "image", "roles": {"class": "choice"}}, {"cat": 4, "dog": 5}),
+        ("single_label", {"columns": {"label": "choice"}}, {"cat": 4, "dog": 5, BOTH: 5}),
+    ],
+)
+def test_label_studio_has_several_choices_and_annotators(objective, params, expected):
+    photos("new/{c}{i}.png", c=["cat", "dog", "both"])
+    rows = ["{c}{i}.png,1,{c}", "cat0.png,2,dog", "dog{i}.png,2,dog", 'both{i}.png,1,"{both}"']
+    lines = [line for row in rows for line in expand(f"/data/upload/1/0a1b2c3d-{row}", both=[BOTH.replace('"', '""')])]
+    Path("new/t.csv").write_text("\n".join(["image,annotator,choice", *lines, ""]))
+    images, _ = read("new", params, known=list(expected), objective=objective)
+    assert (images.objective, counts(images)) == (objective, expected)
+    assert "annotators disagree" in {finding.kind for finding in images.findings}
+
+
+def test_images_without_a_finding_keep_their_patients():
+    photos("new/x{p}_{i}.png")
+    rows = (f"x{p}_0.png,{('cat', 'dog')[p % 2]},{p}" for p in range(1, 7))
+    table("new/t.csv", "file,finding,patient", *rows, "x{p}_{i}.png,,{p}", i=range(1, 5))
+    images, _ = read("new", {}, objective="multi_label")
+    assert (len(images), len(set(images.groups))) == (30, 6)
+
+
+def test_a_single_class_has_the_patients_of_a_table():
+    photos("new/cat/x{p}_{i}.png", p=range(10))
+    table("new/t.csv", "file,patient", "x{p}_{i}.png,{p}", p=range(10))
+    images, _ = read("new", {})
+    assert (counts(images), len(set(images.groups))) == ({"cat": 50}, 10)

@@ -263,8 +263,9 @@ def test_one_owner_with_a_placeholder_and_one_with_ids(run):
         "{c}{p}{i}.png",
         " {c}{p}{i} ",
         "SÜD/{c}{p}{i}.PNG",
+        "D:/scans/Süd/{c}{p}{i}.png",
     ],
-    ids=["path", "backslashes", "decomposed", "name", "id", "case"],
+    ids=["path", "backslashes", "decomposed", "name", "id", "case", "another machine"],
 )
 def test_how_a_table_names_its_images(run, name):
     draw("data/Süd/{c}{p}{i}.png")
@@ -292,7 +293,7 @@ def test_patients_in_a_second_table(run, name):
     draw("data/{c}/{c}_{p}_0{i}.png")
     rows("data/slides.csv", "file,slide", f"{name},{{c}}{{p}}")
     params = assert_all_agree(run, "data", per=["slide", "--table", "data/slides.csv", "--path-column", "file"])
-    assert params["groups"] == [{"table": "slides.csv", "image": ["file"], "column": "slide"}]
+    assert list(params["roles"]["group"]) == ["slides.csv:slide"]
 
 
 def test_how_a_second_table_names_its_patients(run):

@@ -222,7 +222,7 @@ def _discovered(
 def _for_objective(
     trial: Trial, choices: Choices, cache: Path, known: Sequence[str], objective: Objective | None
 ) -> Trial:
-    """The trial with its column of labels read as a model needs it. With several labels, an empty cell is no finding."""
+    """The trial with its labels read as a model needs it. With several labels, an empty cell is no finding."""
     reading, recipe = trial.reading, trial.reading.recipe
     if objective == "multi_label" and recipe.file and (recipe.main_column("class") or recipe.main_column("labels")):
         if recipe.target == "class" and any(own.kind == "no label" for own in trial.images.findings):

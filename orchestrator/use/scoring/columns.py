@@ -57,10 +57,9 @@ def _has_role(name: str, labelled: Labelled, *roles: str) -> bool:
     recipe = labelled.recipe
     titles = [recipe.main_column(role) for role in roles]
     titles += [recipe.old.group.title] if "group" in roles and recipe.old and recipe.old.group else []
-    titles += [
-        table.header[table.columns[plain(title)]] for table in labelled.tables for title in titles if title.isdecimal()
-    ]
-    return plain(name) in {*roles, *(COLUMN_OF[role] for role in roles), *map(plain, titles)}
+    places = [table.columns for table in labelled.tables if plain(name) in table.columns]
+    is_column = any(own[plain(name)] == own.get(plain(title)) for own in places for title in titles if title)
+    return is_column or plain(name) in {*roles, *(COLUMN_OF[role] for role in roles)}
 
 
 def _has_ids(name: str, labelled: Labelled) -> bool:
