@@ -161,10 +161,10 @@ def test_new_images_of_a_trained_patient_are_not_unseen(model):
         rows = [(path, path.parent.name, patient(i)) for i, path in enumerate(files(name))]
         return write_table(f"{name}.csv", ("path", "label", "patient"), rows)
 
-    data = {"name": "csv", "params": {"file": table("first", lambda i: f"p{i // 2}"), "columns": {"group": "patient"}}}
+    data = {"name": "csv", "params": {"file": table("first", lambda i: f"P0{i // 2}"), "columns": {"group": "patient"}}}
     grouped = quorate.run(experiment("grouped", data), verbose=False)
     learned = {Path(path).name + Path(path).parent.name for path in quorate.evaluate(grouped, "first.csv").seen.images}
-    found = quorate.evaluate(grouped, table("later", lambda i: f"p{i // 2}" if i < 20 else f"new{i // 2}"))
+    found = quorate.evaluate(grouped, table("later", lambda i: f"P0{i // 2}" if i < 20 else f"new{i // 2}"))
     expected = {str(path) for path in files("later")[:20] if path.name + path.parent.name in learned}
     assert found.seen.images == () and set(found.seen.same_group) == expected != set()
     assert found.unseen.images == 60 - len(expected) and found.scores.groups == 30

@@ -373,7 +373,7 @@ def test_label_studio_has_several_choices_and_annotators(objective, params, expe
     rows = ["{c}{i}.png,1,{c}", "cat0.png,2,dog", "dog{i}.png,2,dog", 'both{i}.png,1,"{both}"']
     lines = [line for row in rows for line in expand(f"/data/upload/1/0a1b2c3d-{row}", both=[BOTH.replace('"', '""')])]
     Path("new/t.csv").write_text("\n".join(["image,annotator,choice", *lines, ""]))
-    images, _ = read("new", params, known=list(expected), objective=objective)
+    images, _ = read("new/t.csv", params, known=list(expected), objective=objective)
     assert (images.objective, counts(images)) == (objective, expected)
     assert "annotators disagree" in {finding.kind for finding in images.findings}
 

@@ -201,10 +201,15 @@ def _images_of(owner: Owner, *, is_held_out: bool) -> Iterator[_Image]:
         )
 
 
+def group_key(group: str) -> str:
+    """The key of a group in a record."""
+    return short_hash(os.fsencode(f"group {group}"))
+
+
 def _keys(images: Images, index: int) -> tuple[str, str, str, str]:
     """The keys of an image's content, name, group and copies."""
     content, group = images.contents[index], images.groups[index] if images.groups else ""
-    group = short_hash(os.fsencode(f"group {group}")) if group else content
+    group = group_key(group) if group else content
     return content, _name(images, index), group, images.copies[index] if images.copies else content
 
 

@@ -75,7 +75,7 @@ def _has_ids(name: str, labelled: Labelled) -> bool:
 
 def _texts(name: str, labelled: Labelled) -> Sequence[str]:
     paths = labelled.images.paths
-    titles, cells = _in_tables(plain(name), labelled.recipe)
+    titles, cells = column_cells(plain(name), labelled.recipe)
     if cells:
         return [cells.get(path, "") for path in paths]
     own = _own_columns(labelled)
@@ -106,7 +106,7 @@ def _owners(labelled: Labelled) -> Sequence[str]:
     return [names.get(path, "") for path in images.paths]
 
 
-def _in_tables(name: str, recipe: Recipe) -> tuple[list[str], dict[Path, str]]:
+def column_cells(name: str, recipe: Recipe) -> tuple[list[str], dict[Path, str]]:
     """The titles in a recipe's tables, and each image's cell in one column. Its first row in the main table counts."""
     if not recipe.tables:
         return [], {}
