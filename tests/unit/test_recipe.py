@@ -10,10 +10,13 @@ from quorate.orchestrator.discovery.decision import decide
 from quorate.orchestrator.discovery.reading import Choices
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Data
+from quorate.workers.data.image_contents import with_contents
+from quorate.workers.data.owners import owners_of
 from quorate.workers.data.reading.data_params import data_of, recipe_of
 from quorate.workers.data.reading.fields import MAIN, Column, Combined, field_text, parse_field
 from quorate.workers.data.reading.path_fields import Place
 from quorate.workers.data.reading.rows import ImageRow, ImageRows
+from quorate.workers.data.split_records import as_recorded, first_record, next_record
 from tests.support.layouts import photos
 from tests.support.reading import read_data, read_table, warning_kinds
 
@@ -112,6 +115,22 @@ def test_a_side_table_that_misses_its_images_gets_a_warning(path, warning):
 def test_another_word_for_unknown_patients_gets_a_warning(word):
     _patients(patient=lambda n: f"P{n // 4}" if n < 32 else word)
     assert "missing id" in _init()[1]
+
+
+@pytest.mark.parametrize(("before", "after"), [("columns", "roles"), ("roles", "columns")])
+def test_new_images_of_a_patient_stay_in_its_part_if_the_next_run_names_it_by_another_key(before, after):
+    def month(start, key):
+        rows = [(f"images/s{start + n}.png", PETS[n % 2], f"P{n:03}") for n in range(24)]
+        images = with_contents(read_table(_write("path,label,patient", rows), **{key: {"group": "patient"}}))
+        return images, owners_of(images, Data(), seed=start)
+
+    def tested(owners):
+        (owner,) = owners.clients.values()
+        return {n % 24 for n in _numbers(owner.images.take(owner.parts.test))}
+
+    first, second = month(0, before), month(24, after)
+    record, _ = next_record(*second, [first_record(*first)])
+    assert tested(as_recorded(second[1], record)) == tested(first[1]) != tested(second[1])
 
 
 def test_columns_still_change_an_experiment_that_has_a_key():

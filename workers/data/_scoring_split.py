@@ -12,7 +12,7 @@ from quorate.workers.data.image_contents import with_contents
 from quorate.workers.data.images import Images
 from quorate.workers.data.owners import Owner, Owners, owners_of
 from quorate.workers.data.run_split import Splitter
-from quorate.workers.data.split_records import LEARNED_FROM, _keys, _Uses
+from quorate.workers.data.split_records import LEARNED_FROM, _keys, _Uses, group_aliases
 from quorate.workers.data.train_test_split import all_for_testing
 
 Mask = npt.NDArray[np.bool_]
@@ -25,11 +25,11 @@ def learned_from(images: Images, record: SplitRecord) -> tuple[Mask, Mask]:
     """
     uses = _Uses(record)
     learned = set[str]().union(*(keys for use, keys in uses.keys.items() if use in LEARNED_FROM))
-    contents, _, groups, copies = zip(*(_keys(images, i) for i in range(len(images))), strict=True)
+    contents, _, _, copies = zip(*(_keys(images, i) for i in range(len(images))), strict=True)
     pictures = {copy for copy, content in zip(copies, contents, strict=True) if content in learned}
     same = np.array([copy in pictures for copy in copies])
     units = np.array(units_of(images))
-    related = np.isin(units, units[same | np.array([group in learned for group in groups])])
+    related = np.isin(units, units[same | np.array([not learned.isdisjoint(own) for own in group_aliases(images)])])
     return same, related & ~same
 
 

@@ -77,7 +77,7 @@ def _folds_before(
     known, fold_of = _Uses(*earlier), _fold_of_keys(earlier[0].folds if len(earlier) == 1 else ())
     found = defaultdict[str, set[int]](set)
     for image in listed:
-        for key in (image.content if known.of(image.content) else image.name, image.group):
+        for key in (image.content if known.of(image.content) else image.name, image.group, *image.aliases):
             if set(LEARNED_FROM) & set(known.of(key)):
                 found[units[image.content]].add(fold_of.get(key, NONE))
         if image.content in kept:

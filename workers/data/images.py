@@ -6,7 +6,7 @@ The package `reading` builds them.
 import gc
 import os
 from collections import Counter
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from pathlib import Path
@@ -44,6 +44,7 @@ NO_CLASS = -1
 UNREADABLE_HINT = "repair the file, or leave such files out: data.params.on_unreadable: skip"
 
 _PER_IMAGE = ("domains", "clients", "parts", "groups", "texts", "names", "contents", "stamps", "copies")
+_COMMON = ("classes", "objective", "is_val_added", "is_pinned", "group_spellings")
 
 
 @dataclass(frozen=True)
@@ -52,6 +53,7 @@ class Images:
 
     clients, parts: the owner of each image and what it is for, if the data set says so; else empty.
     groups: the group of each image, or empty. The usual split keeps a group together: variants of one drawing, say.
+    group_spellings: other names of the groups, by which the records of earlier runs may know them.
     skipped: files that were left out because they cannot be read. They are not moved.
     ignored: the number of files and folders that do not belong to the data. notes: sentences on how the data were read.
     warnings: sentences on what may be wrong with that. findings: both with their kinds; not in a stored list.
@@ -86,6 +88,7 @@ class Images:
     is_val_added: bool = False
     is_pinned: bool = False
     warnings: tuple[str, ...] = ()
+    group_spellings: Mapping[str, Sequence[str]] | None = None
     findings: tuple[Finding, ...] = field(default=(), compare=False, repr=False)
 
     def __len__(self) -> int:
@@ -102,7 +105,7 @@ class Images:
         chosen = np.asarray(indices, dtype=np.int64).tolist()
         per_image: dict[str, Any] = {name: getattr(self, name) for name in _PER_IMAGE}
         per_image |= {name: tuple([values[i] for i in chosen]) for name, values in per_image.items() if values}
-        common = {name: getattr(self, name) for name in ("classes", "objective", "is_val_added", "is_pinned")}
+        common = {name: getattr(self, name) for name in _COMMON}
         paths = self.paths.strings if isinstance(self.paths, PathList) else self.paths
         return Images(PathList([paths[i] for i in chosen]), self.labels[indices], **per_image, **common)
 

@@ -32,6 +32,7 @@ class _Image:
 
     group: the content if it has none. copy: shared with its copies. is_given: the data decide the use, not chance.
     is_untested: it is held out, but a client learns from its unit. stratum: what is split 60/20/20.
+    aliases: the keys that its group may have in earlier records.
     """
 
     content: str
@@ -43,6 +44,7 @@ class _Image:
     is_held_out: bool = False
     is_untested: bool = False
     stratum: tuple[str, int] = ("", 0)
+    aliases: tuple[str, ...] = ()
 
 
 class _Uses:
@@ -149,7 +151,7 @@ def _kept(images: Iterable[_Image], units: Mapping[str, str], known: _Uses) -> d
     """The part of each unit that has one already: from an earlier run, or from the data."""
     parts: dict[str, Use] = {}
     for image in images:
-        uses = {*known.of(image.content), *known.of(image.group)}
+        uses = {use for key in (image.content, image.group, *image.aliases) for use in known.of(key)}
         if image.is_given and uses.isdisjoint(LEARNED_FROM):
             uses.add(image.use)
         elif not uses:
@@ -190,6 +192,7 @@ def _all_images(images: Images, owners: Owners) -> list[_Image]:
 def _images_of(owner: Owner, *, is_held_out: bool) -> Iterator[_Image]:
     images = owner.images
     uses: dict[int, Use] = {i: part for part in PARTS for i in getattr(owner.parts, part).tolist()}
+    aliases = group_aliases(images)
     for i, label in enumerate(images.labels.tolist()):
         yield _Image(
             *_keys(images, i),
@@ -198,12 +201,20 @@ def _images_of(owner: Owner, *, is_held_out: bool) -> Iterator[_Image]:
             is_held_out=is_held_out,
             is_untested=is_held_out and i not in uses,
             stratum=(owner.name, 0 if images.groups and images.is_pinned else label),
+            aliases=aliases[i],
         )
 
 
 def group_key(group: str) -> str:
     """The key of a group in a record."""
     return short_hash(os.fsencode(f"group {group}"))
+
+
+def group_aliases(images: Images) -> list[tuple[str, ...]]:
+    """For each image the keys of all names of its group: `columns` calls the patient `P07` p07, and `roles` p 7."""
+    spellings = images.group_spellings or {}
+    keys = {own: tuple(map(group_key, {own, *spellings.get(own, ())})) for own in set(images.groups) if own}
+    return [keys.get(group, ()) for group in images.groups or [""] * len(images)]
 
 
 def _keys(images: Images, index: int) -> tuple[str, str, str, str]:

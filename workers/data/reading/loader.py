@@ -2,12 +2,13 @@
 
 import os
 import shlex
+from collections import defaultdict
 from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
 
 from quorate.schemas.errors import DataError
-from quorate.schemas.names import matching_name
+from quorate.schemas.names import matching_name, reading
 from quorate.schemas.validation_errors import suggestion
 from quorate.workers.data.findings import Finding, examples, note
 from quorate.workers.data.images import (
@@ -47,7 +48,7 @@ def load_images(recipe: Recipe) -> Images:
     if ids and len(recipe.roles.get("group", ())) < 2:
         images = images.with_findings(*check_ids(ids, images.groups, _fix_for_ids(recipe)))
     if rows.main:
-        images = images.with_findings(*_unused_parts(rows, rows.main))
+        images = _with_group_spellings(images, rows).with_findings(*_unused_parts(rows, rows.main))
     return _with_whole_split(images.with_findings(*_ungrouped(images, recipe, rows.main)), rows)
 
 
@@ -113,6 +114,19 @@ def _with_whole_split(images: Images, rows: ImageRows) -> Images:
         return complete_split(images, names)
     present = set(images.parts if recipe.file else PARTS)
     return with_split(images, {name: part for name, part in names.items() if part in present})
+
+
+def _with_group_spellings(images: Images, rows: ImageRows) -> Images:
+    """The images with the names that both `columns` and `roles` give their groups, so that runs can mix the two."""
+    if rows.recipe.old and rows.recipe.old.group and "group" not in rows.recipe.roles:
+        return replace(images, group_spellings={group: [id_key(group)] for group in set(images.groups)})
+    if not (images.groups and (title := plain(rows.recipe.main_column("group")))):
+        return images
+    cells = {reading(row.cell(title)) for own in rows.fields.table(MAIN).rows.values() for row in own}
+    spellings = defaultdict[str, list[str]](list)
+    for cell in sorted(cells | {cell.removesuffix(".0") for cell in cells}):
+        spellings[id_key(cell)].append(cell)
+    return replace(images, group_spellings=dict(spellings))
 
 
 def _fix_for_ids(recipe: Recipe) -> str:
