@@ -153,7 +153,7 @@ def test_any_model_of_a_run_can_be_the_parent(joint, choice, tmp_path):
     model = quorate.adapt(parent, "few", to=tmp_path / "own", verbose=False)
     assert accuracy(model) > accuracy(parent) + 0.2
     assert quorate.evaluate(model, "images").seen.images == quorate.evaluate(joint, "images").seen.images
-    assert ("of the owner `north`" in (tmp_path / "own/README.md").read_text("utf-8")) == ("client" in choice)
+    assert ("of the owner `north-0`" in (tmp_path / "own/README.md").read_text("utf-8")) == ("client" in choice)
 
 
 @pytest.mark.slow
