@@ -1,9 +1,10 @@
 """What can be said of the names of classes without a backbone, and so without torch."""
 
 import re
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 
 from quorate.schemas.names import separator_variants
+from quorate.workers.data.findings import Finding
 
 MAX_NAMED = 6
 """Class names that a message lists."""
@@ -21,16 +22,19 @@ USE_WORDS = "use words as names, in folders or labels, or by `classes` in the pa
 
 
 def name_warnings(classes: Sequence[str]) -> list[str]:
-    """Warnings about class names that mean nothing to any backbone, or that are spelled in two ways."""
-    warnings = [
-        f"{join_quoted(names)} count as different classes: if they are one, give them one name with `classes` in the "
-        "params of the data"
-        for names in separator_variants(classes)
-    ]
+    """Return the sentences of `name_findings`."""
+    return [f"{finding.text}: {finding.fix}" for finding in name_findings(classes)]
+
+
+def name_findings(classes: Sequence[str]) -> Iterator[Finding]:
+    """Warn of class names that mean nothing to any backbone, or that are spelled in two ways."""
+    option = "--rename OLD=NEW names them"
+    for names in separator_variants(classes):
+        fix = "if they are one, give them one name with `classes` in the params of the data"
+        yield Finding("separators", f"{join_quoted(names)} count as different classes", fix, option)
     if names := names_without_words(classes):
-        meaningless = f"CLIP cannot know what the classes {join_quoted(names)} mean, because they are not words"
-        warnings.append(f"{meaningless}: {USE_WORDS}")
-    return warnings
+        text = f"CLIP cannot know what the classes {join_quoted(names)} mean, because they are not words"
+        yield Finding("not words", text, USE_WORDS, option)
 
 
 def names_without_words(classes: Sequence[str]) -> list[str]:

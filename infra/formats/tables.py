@@ -145,7 +145,7 @@ def _not_text(table: Table) -> DataError:
     """An error that shows which bytes are not in the table's encoding, and where they are."""
     try:
         table.data.decode(table.encoding)
-        hint = "if it is UTF-16, set `encoding: utf-16-le`"
+        hint = "if it is UTF-16, set `encoding: utf-16-le` or add --encoding utf-16-le"
         return DataError(f"{table.file}: row {_row_at(table, table.data.index(0))}: a zero byte is not text", hint=hint)
     except UnicodeDecodeError as e:
         start = e.start
@@ -154,7 +154,7 @@ def _not_text(table: Table) -> DataError:
     name = table.encoding.upper().removesuffix("-SIG")
     return WrongEncoding(
         f"{table.file}: row {_row_at(table, start)}: not {name} text: {before + after!r}",
-        hint="save it as UTF-8, or set its encoding, e.g. `encoding: cp1252` for a file from Windows in Western Europe",
+        hint="save it as UTF-8; or, for Windows in Western Europe, set `encoding: cp1252` or --encoding cp1252",
     )
 
 

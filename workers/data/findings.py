@@ -13,6 +13,7 @@ class Finding:
 
     fix: what to change in the data or the experiment. option: the same as options of `quorate init`, if there are any.
     paths: the files that it is about, absolute or relative to the root of the data.
+    role: the role that may have the wrong field, such as `owner`. is_grave: the user should confirm the reading.
     """
 
     kind: str
@@ -21,6 +22,8 @@ class Finding:
     option: str = ""
     level: Level = "warning"
     paths: Sequence[str] = ()
+    role: str = ""
+    is_grave: bool = False
 
     def __str__(self) -> str:
         return f"{self.text} ({self.fix})" if self.fix else self.text

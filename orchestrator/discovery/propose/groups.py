@@ -57,7 +57,7 @@ def with_named_groups(reading: Reading, images: Images, files: Files) -> Reading
         if tables_of_other_files([column], files):
             text = f"{column.source.table} has groups for other files with the same names"
             fix = f"if these images are versions of them, add {Option(roles={'group': (str(column.source),)})}"
-            reading = reading.with_findings(Finding("other files", text, fix))
+            reading = reading.with_findings(Finding("other files", text, fix, role="group"))
             continue
         recipe = reading.recipe.with_role("group", *reading.recipe.roles.get("group", ()), column.source)
         reading, images = replace(reading, recipe=files.joined.with_tables(recipe)), wider

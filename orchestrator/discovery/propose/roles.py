@@ -118,7 +118,7 @@ class Roles:
         if of_table.images < reading.classes.total() and not (self._files.is_table or self._files.choices.columns):
             roles = self._left_to(family)
             fix = f"{Option(roles=dict.fromkeys(roles, ()))} reads them, but drops the table's {' and '.join(roles)}"
-            warning = Finding("no row", "some images have a class but no row, and are left out", fix)
+            warning = Finding("no row", "some images have a class but no row, and are left out", fix, role="class")
             reading = reading.with_findings(warning)
         recipe = replace(of_table.recipe, root=reading.recipe.root, layout=reading.layout)
         return replace(reading, recipe=recipe, are_domains_owners=of_table.are_domains_owners)
@@ -218,7 +218,7 @@ def _lost_classes(unread: Counter[str], layout: str) -> Iterator[Finding]:
         dropped = sorted(placeholders_in(layout) & {"group", "split"})
         cost = f", and name the {' and the '.join(dropped)} with --role" if dropped else ""
         fix = f"if these are classes too, add {option}{cost}"
-        yield Finding("lost classes", f"no image is read for {listed(lost)}", fix)
+        yield Finding("lost classes", f"no image is read for {listed(lost)}", fix, role="class")
 
 
 def _changes(before: Sequence[str], after: Sequence[str]) -> Iterator[Finding]:
@@ -229,4 +229,4 @@ def _changes(before: Sequence[str], after: Sequence[str]) -> Iterator[Finding]:
     for role in ("owner", "group"):
         if role in placeholders_in(before[0]) - placeholders_in(after[0]):
             text = f"the {role}s of the layout {before[0]} are dropped, because it misses some images"
-            yield Finding("lost role", text, f"to keep them, add --role {role}=FIELD")
+            yield Finding("lost role", text, f"to keep them, add --role {role}=FIELD", role=role)

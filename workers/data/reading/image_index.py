@@ -126,7 +126,7 @@ class ImageIndex:
 def ambiguous_name(text: str, found: Sequence[str], at: str = "") -> DataError:
     """The error for a text that fits several images."""
     message = f"{at}{shorten(text)!r} may mean {found[0]} or {found[1]}"
-    return DataError(message, hint="leave the wrong ones out with `exclude` or `layout`, or write the path")
+    return DataError(message, hint="leave the wrong ones out with `exclude` or --exclude, or write the path")
 
 
 @lru_cache(maxsize=4096)

@@ -179,5 +179,6 @@ def _unused_groups(file: TableFile, recipe: Recipe) -> Iterator[Finding]:
             text = f"the column {title!r} seems to name a patient, part or video"
             fix = f"keep them together with `roles: {{group: {title}}}`"
             option = f"keep them together with --role {shlex.quote(f'group={title}')}"
-            yield Finding("unused groups", f"{text}, whose images may now be both trained and tested on", fix, option)
+            text += ", whose images may now be both trained and tested on"
+            yield Finding("unused groups", text, fix, option, role="group")
             return
