@@ -6,14 +6,14 @@ from pathlib import Path
 
 @dataclass(frozen=True)
 class Search:
-    """compared: the images that were looked at. warning: a sentence if many of them seem to belong together.
+    """compared: the images that were looked at. sign: the kind of finding if many of them seem to belong together.
 
-    evidence: the pairs of files that have led to this warning.
+    evidence: the indices of the pairs of images that show this.
     """
 
     compared: int
-    warning: str | None = None
-    evidence: tuple[tuple[Path, Path], ...] = ()
+    sign: str = ""
+    evidence: tuple[tuple[int, int], ...] = ()
 
 
 @dataclass(frozen=True)

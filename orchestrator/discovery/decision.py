@@ -1,40 +1,31 @@
 """Takes the reading that the user has chosen, or the preselected one. Asks if that one is doubtful."""
 
-import re
 from collections import Counter
-from collections.abc import Iterator, Sequence
-from contextlib import suppress
+from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from itertools import chain
 from pathlib import Path
 
 from quorate.infra.formats.tables import WrongEncoding
-from quorate.orchestrator.discovery.check.doubts import STRAY, Doubt
+from quorate.orchestrator.discovery.check.doubts import STRAY, other_spellings
 from quorate.orchestrator.discovery.check.trial import Trial, try_reading
-from quorate.orchestrator.discovery.option_hints import with_options
 from quorate.orchestrator.discovery.options import Answer, Option, Question, either
+from quorate.orchestrator.discovery.propose.class_answers import class_answers
 from quorate.orchestrator.discovery.propose.columns import divide_alike
 from quorate.orchestrator.discovery.propose.fields import ColumnField, Field, PathField, class_candidates
 from quorate.orchestrator.discovery.propose.files import Files
-from quorate.orchestrator.discovery.propose.other_files import with_caveats
 from quorate.orchestrator.discovery.propose.search import readings_of
-from quorate.orchestrator.discovery.propose.tables import tables_among
 from quorate.orchestrator.discovery.reading import COLUMN_OF, Choices, Reading
-from quorate.orchestrator.discovery.show.field_list import class_answers, values_of
 from quorate.orchestrator.discovery.twins import signature
 from quorate.orchestrator.formatting import counted, listed
-from quorate.schemas.errors import ConfigError, DataError
+from quorate.schemas.errors import DataError
 from quorate.workers.data._opened_once import remembering_files
 from quorate.workers.data.findings import Finding, note
-from quorate.workers.data.images import Images
 from quorate.workers.data.reading.fields import MAIN
 from quorate.workers.data.reading.old_keys import TARGETS
 from quorate.workers.data.reading.path_patterns import literal
 
 WINDOWS = "cp1252"
-
-FEW_NAMES = 4
-"""Names in a short description."""
 
 
 @dataclass(frozen=True)
@@ -49,25 +40,78 @@ class Decision:
 class DoubtfulReading(Question):
     """The question about a preselected reading that works, but may not be meant."""
 
-    def __init__(self, decision: Decision, doubts: Sequence[str], answers: Sequence[Answer]) -> None:
-        super().__init__(f"{decision.files.source}: {doubts[0]}", answers)
+    def __init__(self, decision: Decision, doubt: str, answers: Sequence[Answer]) -> None:
+        super().__init__(f"{decision.files.source}: {doubt}", answers)
         self.decision = decision
 
 
+@remembering_files()
 def decide(source: Path, choices: Choices, cache: Path, *, is_site: bool = False) -> Decision:
-    """How to read a folder or a table. Raises Question, DataError, ConfigError."""
-    with remembering_files():
-        try:
-            return _decided(Files(source, choices), cache, is_site=is_site)
-        except DataError as e:
-            if isinstance(e, WrongEncoding) and not choices.encoding:
-                return _in_old_encoding(e, source, choices, cache, is_site=is_site)
-            for error in (e, *e.others):
-                error.hint = with_options(error.hint)
+    """Decide how to read a folder or a table. Raises Question, DataError, ConfigError."""
+    try:
+        return _decide(Files(source, choices), cache, is_site=is_site)
+    except WrongEncoding as error:
+        if choices.encoding:
             raise
-        except ConfigError as e:
-            e.hint = with_options(e.hint)
-            raise
+        return _in_old_encoding(error, source, choices, cache, is_site=is_site)
+
+
+def _decide(files: Files, cache: Path, *, is_site: bool) -> Decision:
+    """Try the best reading, leave out owners that add nothing, and ask about the doubts that remain."""
+    decision = _try_best(files, cache, is_site=is_site)
+    if doubt := _needless_owners(decision):
+        option, kept = _only_main_owner(decision)
+        sizes = Counter(decision.trial.images.clients or decision.trial.images.domains)
+        counts = listed([f"{name} has {counted(size, 'image')}" for name, size in sizes.most_common()])
+        decision = _try_best(Files(files.source, option.added_to(files.choices)), cache, is_site=is_site)
+        decision = _with_note(decision, note("one owner", f"{kept} is read, because {doubt.text}; {counts}"))
+    if doubts := _open_doubts(decision):
+        answers = [answer for doubt in doubts for answer in _answers_to(doubt, decision)]
+        answers.append((confirming_option(decision.trial.reading), "the same reading, in spite of this"))
+        distinct = {str(option): (option, gives) for option, gives in answers}
+        raise DoubtfulReading(decision, doubts[0].text, list(distinct.values()))
+    return decision
+
+
+def _try_best(files: Files, cache: Path, *, is_site: bool) -> Decision:
+    """Try the likeliest reading. If that is a broken table, folders with the same classes take its place."""
+    best, *others = readings_of(files, cache)
+    try:
+        return Decision(try_reading(best, files, cache, is_site=is_site), others, files)
+    except DataError as error:
+        if best.recipe.file and others and others[0].is_folder and others[0].classes.keys() == best.classes.keys():
+            folders = others[0].with_findings(Finding("broken table", f"a table is not used: {error}"))
+            return Decision(try_reading(folders, files, cache, is_site=is_site), others, files)
+        if not (error.hint or files.choices.names_classes):
+            error.hint = either(class_answers(class_candidates(files.fields), files))
+        raise
+
+
+def _open_doubts(decision: Decision) -> list[Finding]:
+    """Return the doubts that the user must settle. A doubt about the user's own choice is only a warning."""
+    choices = decision.files.choices
+    if choices.names_classes:
+        return []
+    doubts = [own for own in decision.trial.doubts if own.is_grave and own.role not in choices.roles]
+    # Correct class folders can be small or share files, so these doubts need a column or another level as a rival.
+    weak = [own for own in doubts if own.role == "class" and own.kind in ("rare", "copies")]
+    if weak and all(isinstance(field, PathField) and field.span for field in _other_class_fields(decision)):
+        return [own for own in doubts if own not in weak]
+    return doubts
+
+
+def _answers_to(doubt: Finding, decision: Decision) -> list[Answer]:
+    """Return the options that would remove a doubt."""
+    trial, files = decision.trial, decision.files
+    if doubt.kind == "spelling":
+        return [(Option(classes=other_spellings(trial.images)), "one class")]
+    if _is_about_extra_folders(doubt, trial):
+        return [_only_main_owner(decision)]
+    if doubt.role == "owner":
+        return [(Option(roles={"owner": ()}), "no owners")]
+    if doubt.kind == "untested" and trial.images.groups and files.choices.roles.get("group"):
+        return [(Option(roles={"group": ()}), "no groups; or choose a field with more values")]
+    return class_answers(_other_class_fields(decision), files)
 
 
 def confirming_option(reading: Reading) -> Option:
@@ -84,99 +128,54 @@ def confirming_option(reading: Reading) -> Option:
     return Option(columns={COLUMN_OF.get(recipe.target, recipe.target): name})
 
 
-def _decided(files: Files, cache: Path, *, is_site: bool, may_exclude: bool = True) -> Decision:
-    try:
-        best, *others = readings_of(files, cache)
-        decision = Decision(_tried(best, others, files, cache, is_site=is_site), others, files)
-    except DataError as e:
-        _name_tables(e, files)
-        raise
-    doubts = [doubt for doubt in decision.trial.doubts if _needs_answer(doubt, decision)]
-    curable = doubts or _strays(decision)
-    answers = [answer for doubt in curable for answer in _cures(doubt, decision)]
-    if answers and answers[0][0].exclude and may_exclude and _largest_has_all(decision):
-        fewer = Files(files.source, answers[0][0].added_to(files.choices))
-        sizes = Counter(decision.trial.images.clients or decision.trial.images.domains)
-        counts = listed([f"{name} has {counted(size, 'image')}" for name, size in sizes.most_common()])
-        decision = _decided(fewer, cache, is_site=is_site, may_exclude=False)
-        return _with_note(decision, f"{answers[0][1]} is read, because {curable[0].text}; {counts}")
-    if doubts:
-        answers += [(confirming_option(decision.trial.reading), "the same reading, in spite of this")]
-        distinct = {str(option): (option, gives) for option, gives in answers}
-        raise DoubtfulReading(decision, [_without_advice(doubt.text) for doubt in doubts], list(distinct.values()))
-    return decision
+def _other_class_fields(decision: Decision) -> list[Field]:
+    """Return the fields that could hold the classes, and divide the images in another way or cover more of them."""
+    images, files = decision.trial.images, decision.files
+    labels, candidates = images.labels.tolist(), class_candidates(files.fields)
+    return [
+        field
+        for field, read in zip(candidates, files.for_images(candidates, images), strict=True)
+        if not divide_alike(read.values, labels)
+        or len(field.counts) > len(set(read.values))
+        or (isinstance(field, ColumnField) and field.counts.total() > len(images))
+    ]
 
 
-def _strays(decision: Decision) -> list[Doubt]:
-    """Copies and strays that were preselected as owners stay out also if the user names the field of the classes."""
-    choices = decision.files.choices
-    are_chosen = choices.layout or choices.roles.keys() & {"owner", "domain"}
-    doubts = [] if are_chosen else decision.trial.doubts
-    return [doubt for doubt in doubts if doubt.role == "owners" and doubt.kind in ("copies", "stray")]
+def _is_about_extra_folders(doubt: Finding, trial: Trial) -> bool:
+    """Whether a doubt says that folders of copies or illustrations were taken for owners."""
+    return doubt.role == "owner" and doubt.kind in ("copies", "stray") and trial.reading.is_folder
 
 
-def _owners_by_size(images: Images) -> list[str]:
-    """The owners, first that with the most different files. An oversampled copy comes after its original."""
-    owners = images.clients or images.domains
+def _needless_owners(decision: Decision) -> Finding | None:
+    """Return the doubt about preselected owners that add next to nothing to the main one, if there is one."""
+    trial, choices = decision.trial, decision.files.choices
+    doubt = next((own for own in trial.doubts if _is_about_extra_folders(own, trial)), None)
+    if not doubt or choices.layout or "owner" in choices.roles or (choices.names_classes and "domain" in choices.roles):
+        return None
+    if next((own for own in _open_doubts(decision) if _answers_to(own, decision)), doubt) is not doubt:
+        return None  # the classes must be settled first
+    images, main = trial.images, _owners_by_size(trial)[0]
+    # If the user has chosen the classes, a copy with another class adds something.
+    labels = images.labels.tolist() if choices.names_classes else [0] * len(images)
+    pictures = list(zip(map(signature, images.paths), labels, strict=True))
+    kept = {own for own, owner in zip(pictures, images.clients or images.domains, strict=True) if owner == main}
+    return doubt if len(set(pictures) - kept) <= STRAY * len(images) else None
+
+
+def _owners_by_size(trial: Trial) -> list[str]:
+    """Sort the owners by their numbers of different files. An oversampled copy comes after its original."""
+    owners = trial.images.clients or trial.images.domains
     sizes = Counter(owners)
-    different = Counter(owner for owner, _ in set(zip(owners, map(signature, images.paths), strict=True)))
+    different = Counter(owner for owner, _ in set(zip(owners, map(signature, trial.images.paths), strict=True)))
     return sorted(sizes, key=lambda owner: (-different[owner], sizes[owner]))
 
 
-def _largest_has_all(decision: Decision) -> bool:
-    """Whether the other owners add next to nothing to the files of the largest, so that nobody need be asked.
-
-    If the user has chosen the classes, a copy with another class adds something.
-    """
-    images = decision.trial.images
-    owners = images.clients or images.domains
-    largest = _owners_by_size(images)[0]
-    labels = images.labels.tolist() if decision.files.choices.names_classes else [0] * len(images)
-    files = list(zip(map(signature, images.paths), labels, strict=True))
-    kept = {file for file, owner in zip(files, owners, strict=True) if owner == largest}
-    return len(set(files) - kept) <= STRAY * len(images)
-
-
-def _tried(best: Reading, others: Sequence[Reading], files: Files, cache: Path, *, is_site: bool) -> Trial:
-    """The trial of the best reading. If that is a broken table, folders with the same classes take its place."""
-    try:
-        return try_reading(best, files, cache, is_site=is_site)
-    except DataError as e:
-        folders = next((r for r in others[:1] if r.is_folder and r.classes.keys() == best.classes.keys()), None)
-        if folders and best.recipe.file:
-            folders = folders.with_findings(Finding("broken table", f"a table is not used: {e}"))
-            return try_reading(folders, files, cache, is_site=is_site)
-        if not (e.hint or files.choices.names_classes):
-            e.hint = either(with_caveats(class_answers(class_candidates(files.fields)), files))
-        raise
-
-
-def _needs_answer(doubt: Doubt, decision: Decision) -> bool:
-    """A doubt about what the user has chosen is only a warning. So is one that plain class folders may raise."""
-    choices = decision.files.choices
-    if not doubt.is_grave or choices.names_classes or (doubt.role == "owners" and "owner" in choices.roles):
-        return False
-    if doubt.role == "classes" and doubt.kind in ("rare", "copies"):
-        return any(not isinstance(field, PathField) or field.span is None for field in _rivals(decision))
-    return True
-
-
-def _cures(doubt: Doubt, decision: Decision) -> Iterator[Answer]:
-    trial = decision.trial
-    if doubt.renames:
-        yield Option(classes=doubt.renames), "one class"
-    elif doubt.role == "owners" and doubt.kind in ("copies", "stray") and trial.reading.is_folder:
-        largest, *others = _owners_by_size(trial.images)
-        yield (
-            Option(exclude=tuple(_highest_folder(name, decision.files.tree.images) for name in others)),
-            f"only {largest}" + " of these" * bool(len(trial.reading.dropped) > STRAY * len(trial.images)),
-        )
-    elif doubt.role == "owners":
-        yield Option(roles={"owner": ()}), "no owners"
-    elif doubt.kind == "untested" and trial.images.groups and decision.files.choices.roles.get("group"):
-        yield Option(roles={"group": ()}), "no groups; or choose a field with more values"
-    else:
-        yield from with_caveats(class_answers(_rivals(decision)), decision.files)
+def _only_main_owner(decision: Decision) -> Answer:
+    """Return the answer that excludes the folders of all owners but the largest."""
+    main, *others = _owners_by_size(decision.trial)
+    option = Option(exclude=tuple(_highest_folder(name, decision.files.tree.images) for name in others))
+    has_unread_images = len(decision.trial.reading.dropped) > STRAY * len(decision.trial.images)
+    return option, f"only {main} of these" if has_unread_images else f"only {main}"
 
 
 def _highest_folder(name: str, paths: Sequence[str]) -> str:
@@ -186,26 +185,11 @@ def _highest_folder(name: str, paths: Sequence[str]) -> str:
     return f"./{'*/' * min(levels)}{literal(name)}" if len(levels) > 1 else literal(name)
 
 
-def _rivals(decision: Decision) -> list[Field]:
-    """The other fields that could hold the classes: they divide the images in another way, or cover more of them."""
-    images = decision.trial.images
-    labels, candidates = images.labels.tolist(), class_candidates(decision.files.fields)
-    values = values_of(candidates, images, decision.files)
-    pairs = zip(candidates, values, strict=True)
-    return [
-        field
-        for field, own in pairs
-        if not divide_alike(own, labels)
-        or len(field.counts) > len(set(own))
-        or (isinstance(field, ColumnField) and field.counts.total() > len(own))
-    ]
-
-
 def _in_old_encoding(error: DataError, source: Path, choices: Choices, cache: Path, *, is_site: bool) -> Decision:
     """Read a table that is not UTF-8, if its encoding changes no name. Raises that error with the option otherwise."""
     encoding = Option(encoding=WINDOWS)
     try:
-        decision = _decided(Files(source, encoding.added_to(choices)), cache, is_site=is_site)
+        decision = _decide(Files(source, encoding.added_to(choices)), cache, is_site=is_site)
     except Question as q:
         raise Question(q.message, [(encoding.then(option), gives) for option, gives in q.answers]) from None
     except DataError:
@@ -213,28 +197,12 @@ def _in_old_encoding(error: DataError, source: Path, choices: Choices, cache: Pa
     images = decision.trial.images
     names = {*images.classes, *images.clients, *images.domains, *map(str, images.skipped), *chain(*images.texts)}
     if not all(map(str.isascii, names)):
-        gives = f"if it is from Windows in Western Europe: classes {listed(images.classes, FEW_NAMES)}"
+        gives = f"if it is from Windows in Western Europe: classes {listed(images.classes, 4)}"
         raise Question(error.message, [(encoding, gives)]) from None
-    return _with_note(decision, f"the table is not UTF-8; no name depends on that, so it is read as {WINDOWS}")
+    text = f"the table is not UTF-8; no name depends on that, so it is read as {WINDOWS}"
+    return _with_note(decision, note("encoding", text))
 
 
-def _with_note(decision: Decision, text: str) -> Decision:
-    reading = decision.trial.reading.with_findings(note("decided", text))
+def _with_note(decision: Decision, finding: Finding) -> Decision:
+    reading = decision.trial.reading.with_findings(finding)
     return replace(decision, trial=replace(decision.trial, reading=reading))
-
-
-def _without_advice(text: str) -> str:
-    return re.sub(r" \([^()]*\)$", "", text)
-
-
-def _name_tables(error: DataError, files: Files) -> None:
-    """Add the tables of a folder to a refusal that names none, because the labels may be in one of them."""
-    with suppress(DataError):
-        tables = [] if files.is_table else tables_among(files.tree)
-        tables = [path for path in tables if not path.lower().endswith(".txt")]
-        if isinstance(error, Question) and tables and error.answers[0][0].roles:
-            offered = {own.table for own in files.fields if isinstance(own, ColumnField)}
-            tables = [path for path in tables if files.tree.root / path not in offered]
-        if tables and not files.choices.roles and not any(Path(path).name in str(error) for path in tables):
-            start = " Tables" if error.message.endswith("?") else "; tables"
-            error.message += f"{start} that were seen but not used: {listed(tables, FEW_NAMES)}"

@@ -1,49 +1,43 @@
 """What a user may add to `quorate init` to choose a reading, and the error that asks for it."""
 
 import shlex
-from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import Self
+from typing import Self, TypeVar
 
 from quorate.orchestrator.discovery.reading import Choices, Reading
 from quorate.schemas.errors import DataError
 
+C = TypeVar("C", bound=Choices)
+
 
 @dataclass(frozen=True)
-class Option:
-    """table: what to read in place of the folder. The others: as in Choices."""
+class Option(Choices):
+    """Further choices, which print as a command line. table: what to read in place of the folder."""
 
     table: Path | None = None
-    layout: tuple[str, ...] = ()
-    columns: Mapping[str, str | None] = field(default_factory=dict)
-    classes: Mapping[str, str] = field(default_factory=dict)
-    encoding: str | None = None
-    exclude: tuple[str, ...] = ()
-    roles: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
 
     @classmethod
     def of(cls, reading: Reading) -> Self:
         """The table or the layout of a reading."""
-        return cls(reading.recipe.file) if reading.recipe.file else cls(layout=reading.layout)
+        return cls(table=reading.recipe.file) if reading.recipe.file else cls(layout=reading.layout)
 
     def then(self, other: "Option") -> "Option":
         """Both options. The other one wins."""
-        return Option(
-            table=other.table or self.table,
-            layout=other.layout or self.layout,
-            columns={**self.columns, **other.columns},
-            classes={**self.classes, **other.classes},
-            encoding=other.encoding or self.encoding,
-            exclude=(*self.exclude, *other.exclude),
-            roles={**self.roles, **other.roles},
-        )
+        return replace(other.added_to(self), table=other.table or self.table)
 
-    def added_to(self, choices: Choices) -> Choices:
-        """The choices with this option."""
-        names = ("layout", "columns", "classes", "encoding", "exclude", "roles")
-        both = Option(**{name: getattr(choices, name) for name in names}).then(self)
-        return replace(choices, **{name: getattr(both, name) for name in names})
+    def added_to(self, choices: C) -> C:
+        """The choices with this option, which wins."""
+        return replace(
+            choices,
+            layout=self.layout or choices.layout,
+            columns={**choices.columns, **self.columns},
+            classes={**choices.classes, **self.classes},
+            encoding=self.encoding or choices.encoding,
+            exclude=(*choices.exclude, *self.exclude),
+            roles={**choices.roles, **self.roles},
+        )
 
     def __str__(self) -> str:
         words = ["quorate", "init", str(self.table)] if self.table else []

@@ -6,55 +6,46 @@ import os
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
-from itertools import islice
+from itertools import chain
 from pathlib import Path
 
 from quorate.workers.data._opened_once import remembered
 
-SAMPLE = 96
-"""Files whose twins are looked for."""
-
-MOST_COMPARED = 24
-"""Files of the same size, and files of the same size and name, with which each of them is compared."""
-
 MOST_READ = 500_000_000
 """Bytes that are read to prove that files are the same."""
 
+PROOFS = 48
+"""If so many sets of files with one signature in a row prove to be copies, the others are not read."""
+
 
 class Twins:
-    """The twins of each file of a sample."""
+    """Which of some files are identical.
+
+    sets: the indices of each content that occurs several times. unknown: the number of files beyond MOST_READ.
+    """
 
     def __init__(self, paths: Sequence[Path]) -> None:
-        names, sizes = list(map(os.fspath, paths)), defaultdict[int, list[int]](list)
-        for i, name in enumerate(names):
-            sizes[_size(name)].append(i)
-        self._twins = {}
-        for i in range(0, len(names), len(names) // SAMPLE + 1):
-            others, ending = sizes[_size(names[i])], os.sep + os.path.basename(names[i])
-            namesakes = islice((j for j in others if names[j].endswith(ending)), MOST_COMPARED)
-            likely = {*others[:: len(others) // MOST_COMPARED + 1], *namesakes} - {i}
-            self._twins[i] = [j for j in likely if are_same(paths[i], paths[j])]
+        sizes = [_size(os.fspath(path)) for path in paths]
+        of_one_size = chain.from_iterable(_sharing(range(len(paths)), sizes.__getitem__))
+        self.sets, self.unknown = list[list[int]](), 0
+        budget, proofs = MOST_READ, 0
+        # Large sets come first, because different files with a blank middle form such sets.
+        for likely in sorted(_sharing(of_one_size, lambda i: signature(paths[i])), key=len, reverse=True):
+            if proofs >= PROOFS:
+                self.sets.append(likely)
+                continue
+            size = max(1, sizes[likely[0]])
+            read = sorted(likely, key=lambda i: paths[i].name)[: budget // size]  # copies tend to keep their names
+            proven = _sharing(sorted(read), lambda i: _digest(paths[i]))
+            proofs = proofs + 1 if proven == [likely] else 0
+            budget -= size * len(read)
+            self.sets += proven
+            self.unknown += len(likely) - len(read)
 
     def are_across(self, names: Sequence[str]) -> bool:
-        """Whether most files have a twin under another name. names: one for each image, such as its owner."""
-        return 2 * sum(any(names[j] != names[i] for j in own) for i, own in self._twins.items()) > len(self._twins)
-
-    def pairs(self) -> list[tuple[int, int]]:
-        """Each file of the sample with each of its twins, by their places."""
-        return [(i, j) for i, own in self._twins.items() for j in own]
-
-
-def identical_files(paths: Sequence[Path]) -> tuple[list[list[int]], bool]:
-    """The places of each set of files with the same content, and whether MOST_READ sufficed to find all."""
-    sizes = [_size(os.fspath(path)) for path in paths]
-    found, left = list[list[int]](), MOST_READ
-    for of_one_size in _sharing(range(len(paths)), sizes.__getitem__):
-        for likely in _sharing(of_one_size, lambda i: signature(paths[i])):
-            size = max(1, sizes[likely[0]])
-            found += _sharing(likely[: left // size], lambda i: _digest(paths[i]))
-            if (left := left - size * len(likely)) < 0:
-                return sorted(found), False
-    return sorted(found), True
+        """Whether most files have a twin under another name. names: one for each file, such as its owner."""
+        across = sum(len(own) for own in self.sets if len({names[i] for i in own}) > 1)
+        return 2 * across > len(names) - self.unknown
 
 
 def _sharing(places: Iterable[int], key: Callable[[int], object]) -> list[list[int]]:

@@ -24,6 +24,9 @@ ROOT = Path(__file__).parents[2]
 ORDER = ("schemas", "infra", "workers", "orchestrator")
 """A package may import itself and what stands left of it."""
 
+STEPS = ("twins", "reading", "options", "propose", "check", "decision", "show")
+"""The same for the parts of `orchestrator.discovery`."""
+
 FOLDERS: dict[str, tuple[str, ...]] = {
     "formatting": (),
     "status_line": ("formatting",),
@@ -118,8 +121,17 @@ def _part(name: str) -> str:
 
 def towards_pixels(module: str, source: str) -> list[str]:
     """Imports of one of IMAGE_FOLDERS that stands further to the right."""
+    return _against(IMAGE_FOLDERS, module, source)
+
+
+def step_by_step(module: str, source: str) -> list[str]:
+    """Imports of a later one of the STEPS."""
+    return _against(tuple(f"orchestrator.discovery.{step}" for step in STEPS), module, source)
+
+
+def _against(order: tuple[str, ...], module: str, source: str) -> list[str]:
     names = sorted({name for name, _ in _imports(source)})
-    later = [IMAGE_FOLDERS[i + 1 :] for i, folder in enumerate(IMAGE_FOLDERS) if _within(module, (folder,))]
+    later = [order[i + 1 :] for i, folder in enumerate(order) if _within(module, (folder,))]
     return [n for folders in later for n in names if _within(n, folders)]
 
 
@@ -182,6 +194,7 @@ RULES: tuple[Rule, ...] = (
     leftwards,
     between_folders,
     towards_pixels,
+    step_by_step,
     at_home,
     lazily,
     alone,
@@ -209,6 +222,8 @@ def test_every_module_keeps_the_rule(rule: Rule) -> None:
         (between_folders, "orchestrator.engine.loop", "def f():\n    from quorate.orchestrator.run import execute"),
         (towards_pixels, "workers.models._base", "from quorate.workers.data.images import Images"),
         (towards_pixels, "workers.pixels.decoding", "from quorate.workers import models"),
+        (step_by_step, "orchestrator.discovery.propose.search", "import quorate.orchestrator.discovery.check.doubts"),
+        (step_by_step, "orchestrator.discovery.check.trial", "from quorate.orchestrator.discovery import show"),
         (at_home, "workers.execution.worker", "import redis"),
         (at_home, "orchestrator.engine.publisher", "def f():\n    from celery import Celery"),
         (at_home, "orchestrator.engine.publisher", "from kombu.exceptions import OperationalError"),

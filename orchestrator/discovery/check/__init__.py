@@ -1,1 +1,1 @@
-"""Step 2: reads the images by a recipe, and looks for signs that it is wrong. Start reading at `trial`."""
+"""Step 2: reads the images by a recipe (`trial`), and looks for signs that it is wrong (`all_findings`)."""

@@ -10,22 +10,18 @@ import re
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
 from itertools import chain, islice, pairwise, zip_longest
-from pathlib import Path
 from random import Random
 
 import numpy as np
 import numpy.typing as npt
 
-from quorate.orchestrator.discovery.pictures import DECODED_SIDE, Look, look_at
-from quorate.orchestrator.formatting import path_text
+from quorate.orchestrator.discovery.check.pictures import DECODED_SIDE, Look, look_at
 from quorate.schemas.alike_images import Pair, Search
 from quorate.workers.data.group_split import units_of
 from quorate.workers.data.image_copies import are_copies
 from quorate.workers.data.images import Images
 from quorate.workers.data.path_list import PathList
 from quorate.workers.pixels.previews import Previews
-
-__all__ = ["Pair", "closest_pairs", "pairs_warning"]
 
 MOST_FILES, MOST_WORK = 480, 200_000_000
 """The size of the sample: in files, and in their bytes and decoded pixels."""
@@ -69,16 +65,11 @@ def closest_pairs(images: Images, count: int = 10) -> list[Pair]:
     if len(looks) < 2:
         return []
     sample = _Sample(listing, looks if images.parts else _without_copies(looks))
-    search = Search(len(looks), *sample.warning())
+    search = Search(len(looks), *sample.evidence())
     return [
         Pair(images.paths[one], images.paths[other], likeness, search)
         for one, other, likeness in islice(sample.closest(), count)
     ]
-
-
-def pairs_warning(pairs: Sequence[Pair]) -> str | None:
-    """A sentence without a full stop, if the search for these pairs has shown that the images are not independent."""
-    return pairs[0].search.warning if pairs else None
 
 
 class _Listing:
@@ -155,27 +146,22 @@ class _Sample:
             left[rows], left[:, rows] = -np.inf, -np.inf
             yield int(self._images[rows[0]]), int(self._images[rows[1]]), min(1.0, float(best))
 
-    def warning(self) -> tuple[str | None, tuple[tuple[Path, Path], ...]]:
-        """The first sign that the images are not independent, with an example; and the pairs that show it."""
+    def evidence(self) -> tuple[str, tuple[tuple[int, int], ...]]:
+        """The first sign that the images are not independent, and the pairs that show it, the most alike first."""
         listing, stems, series = self._listing, self._listing.stems, self._listing.series
         namesakes = [(i, j) for i, j in listing.neighbours(listing.by_name, self._rows) if stems[i] == stems[j]]
         neighbours = listing.neighbours(listing.by_folder, self._rows)
         in_series = [(i, j) for i, j in neighbours if series[i] and series[i] == series[j]]
         signs = {
-            "files with the same name look alike": self._standing_out(namesakes),
-            "files whose names differ only in the last number look alike": self._standing_out(in_series, BY_SHAPES),
-            "neighbours by name look alike": self._standing_out(neighbours),
-            "many images have a near copy": self._near_copies(),
+            "alike namesakes": self._standing_out(namesakes),
+            "alike series": self._standing_out(in_series, BY_SHAPES),
+            "alike neighbours": self._standing_out(neighbours),
+            "near copies": self._near_copies(),
         }
         for sign, pairs in signs.items():
             if pairs:
-                example = max(pairs, key=lambda pair: self._shapes[self._rows[pair[0]], self._rows[pair[1]]])
-                text = (
-                    f"{sign}, such as {_named(listing.images, *example)}; if such images show one scene or patient, "
-                    "the accuracy will look better than it is"
-                )
-                return text, tuple((listing.images.paths[i], listing.images.paths[j]) for i, j in pairs)
-        return None, ()
+                return sign, tuple(sorted(pairs, key=lambda own: -self._shapes[self._rows[own[0]], self._rows[own[1]]]))
+        return "", ()
 
     def _standing_out(self, pairs: Sequence[tuple[int, int]], by_tones: float = BY_TONES) -> list[tuple[int, int]]:
         """The pairs that are more alike than strangers, if chance does not explain their number."""
@@ -231,13 +217,6 @@ def _without_copies(looks: dict[int, Look]) -> dict[int, Look]:
         for (i, look), row in zip(looks.items(), earlier, strict=True)
         if row.max() < MAYBE_COPY or not are_copies(look.thumbnail, own[row.argmax()].thumbnail)
     }
-
-
-def _named(images: Images, one: int, other: int) -> str:
-    """Two files, from the folder on that holds both."""
-    paths = [Path(images.names[i]) if images.names else images.paths[i] for i in (one, other)]
-    root = next(filter(paths[0].is_relative_to, paths[1].parents), None)
-    return " and ".join(path_text(path.relative_to(root) if root else path) for path in paths)
 
 
 def _natural(name: str) -> str:

@@ -2,15 +2,17 @@
 
 import json
 import os
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from pathlib import Path
 
-from quorate.orchestrator.discovery.check.doubts import Doubt, doubts_of
+from quorate.orchestrator.discovery.check.doubts import doubts_of
 from quorate.orchestrator.discovery.propose.columns import divide_alike
 from quorate.orchestrator.discovery.propose.masks import find_masks, masks_among
 from quorate.orchestrator.discovery.propose.search import _UNLABELLED
+from quorate.orchestrator.discovery.twins import Twins
 from quorate.orchestrator.formatting import counted, listed, path_text
 from quorate.workers.class_names import join_quoted
+from quorate.workers.data.findings import Finding
 from quorate.workers.data.images import Images, Indices
 from quorate.workers.data.owners import Owner, Owners
 from quorate.workers.data.reading.cells import MAYBE_MISSING
@@ -18,24 +20,28 @@ from quorate.workers.data.reading.cells import MAYBE_MISSING
 
 def data_warnings(images: Images, owners: Owners) -> list[str]:
     """All warnings about a data set and its owners. Decodes only a few files."""
-    return [*reading_warnings(images, owners, doubts_of(images, owners)), *_masks(images)]
+    findings = [*data_findings(images, owners), *doubts_of(images, owners, Twins(images.paths)), *_masks(images)]
+    return [*images.warnings, *map(str, findings)]
 
 
-def reading_warnings(images: Images, owners: Owners, doubts: Sequence[Doubt]) -> list[str]:
-    """The warnings for `init`, which has left the masks out and knows its doubts."""
-    return [
-        *images.warnings,
-        *_missing_values(images),
-        *_never_trained(owners),
-        *_untested(owners),
-        *_unlabelled(images),
-        *(doubt.text for doubt in doubts),
-        *_classes_are_groups(images),
-    ]
+def data_findings(images: Images, owners: Owners) -> Iterator[Finding]:
+    """Warn of odd names, and of classes and owners that lack a part of the split."""
+    yield from _missing_values(images)
+    yield from _never_trained(owners)
+    untested = [name for name, owner in owners.clients.items() if not len(owner.parts.tested)]
+    if 0 < len(untested) < len(owners.clients):
+        fix = "add images; for simulated owners, set `at_least: 10` in the partition `dirichlet`, or lower `clients`"
+        yield Finding("untested owners", f"no test image, and so no score: {listed(untested, 4)}", fix)
+    for name in filter(_UNLABELLED.fullmatch, images.classes):
+        text = f"the class {name!r} may hold images without a label"
+        yield Finding("unlabelled class", text, "if so, exclude its folder", "if so, leave it out with --exclude")
+    if images.objective == "single_label" and images.groups and divide_alike(images.groups, images.labels.tolist()):
+        text = "each class is one patient or part, and class names leave a site"
+        yield Finding("groups as classes", text, "check the layout", role="class")
 
 
-def _missing_values(images: Images) -> Iterator[str]:
-    """A warning for each name that a program may have written for an empty cell."""
+def _missing_values(images: Images) -> Iterator[Finding]:
+    """Warn of each name that a program may have written for an empty cell."""
     names = {
         "class": set(images.classes),
         "client": set(images.clients),
@@ -47,19 +53,20 @@ def _missing_values(images: Images) -> Iterator[str]:
             yield missing_value_warning(kind, name)
 
 
-def missing_value_warning(kind: str, name: str) -> str:
+def missing_value_warning(kind: str, name: str) -> Finding:
     """The warning for a name such as `NA`. kind: what it is the name of, for example `class`."""
-    return f"the {kind} {name!r} may stand for a missing value (if so, fill it in or leave these images out)"
+    text = f"the {kind} {name!r} may stand for a missing value"
+    return Finding("missing value", text, "if so, fill it in or leave these images out")
 
 
-def _never_trained(owners: Owners) -> Iterator[str]:
+def _never_trained(owners: Owners) -> Iterator[Finding]:
     """A warning if a class has test images, but no client trains on it."""
     everyone = (owners.clients | owners.held_out).values()
     trained = {name for owner in everyone for name in _classes(owner, owner.parts.train)}
     tested = {name for owner in everyone for name in _classes(owner, owner.parts.tested)}
     if names := sorted(tested - trained):
         hint = "add training images; exclude test images without a label"
-        yield f"tested but never trained on here: {join_quoted(names)} ({hint})"
+        yield Finding("never trained", f"tested but never trained on here: {join_quoted(names)}", hint)
 
 
 def _classes(owner: Owner, part: Indices) -> list[str]:
@@ -74,28 +81,7 @@ def share_no_class(images: Images) -> bool:
     return images.objective == "single_label" and len(owners) > 1 and len(pairs) == len(images.classes)
 
 
-def _untested(owners: Owners) -> Iterator[str]:
-    """A warning if some clients have no test image. If none has, that is a doubt about the reading."""
-    names = [name for name, owner in owners.clients.items() if not len(owner.parts.tested)]
-    if names and len(names) < len(owners.clients):
-        hint = (
-            "add images; for simulated owners, set `at_least: 10` in the partition `dirichlet`, or lower its `clients`"
-        )
-        yield f"no test image, and so no score: {listed(names, 4)} ({hint})"
-
-
-def _unlabelled(images: Images) -> Iterator[str]:
-    for name in filter(_UNLABELLED.fullmatch, images.classes):
-        yield f"the class {name!r} may hold images without a label (if so, leave its folder out with `exclude`)"
-
-
-def _classes_are_groups(images: Images) -> Iterator[str]:
-    """A warning if the classes seem to be patients, whose names would leave a site."""
-    if images.objective == "single_label" and images.groups and divide_alike(images.groups, images.labels.tolist()):
-        yield "each class is one patient or part, and class names leave a site (check the layout)"
-
-
-def _masks(images: Images) -> Iterator[str]:
+def _masks(images: Images) -> Iterator[Finding]:
     absolute = list(map(os.path.abspath, images.paths))
     root = Path(os.path.commonpath(set(map(os.path.dirname, absolute))))
     start = len(os.path.join(root, ""))
@@ -103,4 +89,5 @@ def _masks(images: Images) -> Iterator[str]:
     if patterns := find_masks(root, paths):
         masks = masks_among(paths, patterns)
         hint = f"leave them out with `exclude: {json.dumps(patterns, ensure_ascii=False)}` in data.params"
-        yield f"{counted(len(masks), 'image')} look like masks, such as {path_text(root / masks[0])} ({hint})"
+        text = f"{counted(len(masks), 'image')} look like masks, such as {path_text(root / masks[0])}"
+        yield Finding("masks", text, hint)

@@ -1,21 +1,23 @@
-"""Finds the field that keeps alike images together, for the warning of `quorate init`. It only advises."""
+"""Warns of images that look alike, and finds the field that keeps them together. It only advises."""
 
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
-from dataclasses import replace
 from pathlib import Path
 from statistics import median
 
+from quorate.orchestrator.discovery.check.leak_checks import FLATTERS
+from quorate.orchestrator.discovery.check.trial import Trial
 from quorate.orchestrator.discovery.options import Option
 from quorate.orchestrator.discovery.propose.fields import ColumnField, Field, PathField
 from quorate.orchestrator.discovery.propose.files import Files
 from quorate.orchestrator.discovery.propose.groups import FEWEST, can_be_split
-from quorate.orchestrator.discovery.show.field_list import values_of
-from quorate.orchestrator.formatting import counted
+from quorate.orchestrator.formatting import counted, path_text
+from quorate.schemas.alike_images import Pair
 from quorate.schemas.errors import DataError
+from quorate.workers.data.findings import Finding
 from quorate.workers.data.images import Images
 from quorate.workers.data.reading.neighbours import NeighbourRule, has_numbers, has_times, neighbour_keys
-from quorate.workers.data.reading.path_fields import FILE_NAME
+from quorate.workers.data.reading.path_fields import FILE_NAME, Place
 from quorate.workers.data.reading.tables import is_group_name
 
 NEARLY_ALL = 0.85
@@ -27,22 +29,51 @@ UNEVEN = 10
 BLOCKS, PAUSE = (20, 100), "5min"
 """The neighbours that are tried if no other field helps."""
 
-Pairs = Sequence[tuple[Path, Path]]
+SAME_SHAPES, SEVERAL = 0.9995, 3
+"""If so many pairs have this likeness, they may be copies."""
+
+SIGNS = {
+    "alike namesakes": "files with the same name look alike",
+    "alike series": "files whose names differ only in the last number look alike",
+    "alike neighbours": "neighbours by name look alike",
+    "near copies": "many images have a near copy",
+}
 
 
-def group_advice(pairs: Pairs, images: Images, files: Files) -> str:
-    """The option that keeps most of these pairs of images together, and how many; or that there is none."""
-    places = {path: place for place, path in enumerate(images.paths)}
-    ties = [(places[one], places[other]) for one, other in pairs]
-    fields = [_with_enough_values(field, files) for field in files.fields]
-    fields = [replace(field, values=own) for field, own in zip(fields, values_of(fields, images, files), strict=True)]
+def alike_images(pairs: Sequence[Pair], trial: Trial, files: Files) -> Iterator[Finding]:
+    """Warn if the search for the closest pairs has shown that the images are not independent."""
+    images = trial.images
+    if pairs and (search := pairs[0].search).sign:
+        text = f"{SIGNS[search.sign]}, such as {_named(images, *search.evidence[0])}"
+        text += f"; if such images show one scene or patient, {FLATTERS}"
+        if any(isinstance(rule, NeighbourRule) for rule in trial.reading.recipe.groups):
+            yield Finding(search.sign, text, "a group may end within a burst; larger groups cut fewer of them")
+        else:
+            fix = "no field keeps most such pairs together; if you know the groups, write them into a table"
+            yield Finding(search.sign, text, fix, _group_option(search.evidence, images, files), role="group")
+    elif (count := sum(pair.likeness >= SAME_SHAPES for pair in pairs)) >= SEVERAL:
+        text = f"{count} of the closest pairs on the page have the same shapes"
+        cure = "let Quorate make the split with --role split=" if images.parts else "name groups"
+        yield Finding("same shapes", text, option=f"if they are copies, {cure}")
+
+
+def _named(images: Images, one: int, other: int) -> str:
+    """Two files, from the folder on that holds both."""
+    paths = [Path(images.names[i]) if images.names else images.paths[i] for i in (one, other)]
+    root = next(filter(paths[0].is_relative_to, paths[1].parents), None)
+    return " and ".join(path_text(path.relative_to(root) if root else path) for path in paths)
+
+
+def _group_option(ties: Sequence[tuple[int, int]], images: Images, files: Files) -> str:
+    """Name the option that keeps most of these pairs of images together, and how many; empty if there is none."""
+    fields = files.for_images([_with_enough_values(field, files) for field in files.fields], images)
     best = (
         _best(list(filter(_may_be_an_id, fields)), ties, images)
         or _best(fields, ties, images)
         or _best(list(_neighbours(images, files)), ties, images)
     )
     if best is None:
-        return "no field keeps most such pairs together; if you know the groups, write them into a table"
+        return ""
     option = Option(roles={"group": (best.name,), **({"split": ()} if images.parts else {})})
     groups = counted(len(best.counts), "group")
     advice = f"{option} keeps {_tied(best, ties)} of {counted(len(ties), 'such pair')} together, in {groups}"
@@ -54,7 +85,7 @@ def group_advice(pairs: Pairs, images: Images, files: Files) -> str:
 
 
 def _may_be_an_id(field: Field) -> bool:
-    """A column such as `age` also keeps a patient's images together, but it is not what the user would name."""
+    """Whether a user might name a field as the group. `age` also keeps a patient's images together, but is no id."""
     return not isinstance(field, ColumnField) or is_group_name(field.title) or field.title.lower().endswith("id")
 
 
@@ -76,16 +107,16 @@ def _neighbours(images: Images, files: Files) -> Iterator[Field]:
     for value in (*times, *blocks):
         with suppress(DataError):
             keys, _ = neighbour_keys(NeighbourRule.model_validate({"neighbours": value}), images, files.tree.root)
-            yield Field(f"neighbours:{value}", keys, "")
+            yield Field(f"neighbours:{value}", keys, Place(FILE_NAME))
 
 
 def _with_enough_values(field: Field, files: Files) -> Field:
-    """A part of the names with few values may be a number that begins anew in each folder."""
+    """Add the folder to a part of the names with few values, which may be a number that begins anew in each."""
     is_in_name = isinstance(field, PathField) and field.level == FILE_NAME
     if len(field.counts) >= FEWEST or not is_in_name or not (folder := files.paths.named("folder-1")):
         return field
     name = f"{folder.name}+{field.name}"
-    return Field(name, list(map("/".join, zip(folder.values, field.values, strict=True))), name)
+    return Field(name, list(map("/".join, zip(folder.values, field.values, strict=True))), field.source)
 
 
 def _tied(field: Field, ties: Sequence[tuple[int, int]]) -> int:

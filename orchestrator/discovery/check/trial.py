@@ -6,16 +6,18 @@ from pathlib import Path
 
 import numpy as np
 
-from quorate.orchestrator.discovery.check.doubts import Doubt, doubts_of, dropped
+from quorate.orchestrator.discovery.check.doubts import doubts_of, dropped
 from quorate.orchestrator.discovery.check.odd_cells import odd_cells
 from quorate.orchestrator.discovery.propose.files import Files
 from quorate.orchestrator.discovery.propose.groups import with_named_groups
 from quorate.orchestrator.discovery.propose.renames import rename_patterns, with_patterns_applied
 from quorate.orchestrator.discovery.reading import Choices, Reading
+from quorate.orchestrator.discovery.twins import Twins
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import DataError
 from quorate.schemas.experiment import Data
 from quorate.schemas.objective import FEWEST_CLASSES
+from quorate.workers.data.findings import Finding
 from quorate.workers.data.images import Images
 from quorate.workers.data.owners import Owners, owners_of, read_images
 from quorate.workers.data.reading.data_params import data_of
@@ -38,10 +40,15 @@ class Trial:
     note: str
 
     @cached_property
-    def doubts(self) -> list[Doubt]:
+    def twins(self) -> Twins:
+        """Which of the images are identical files."""
+        return Twins(self.images.paths)
+
+    @cached_property
+    def doubts(self) -> list[Finding]:
         """What suggests that the reading is wrong."""
         drops = dropped(self.images, self.reading.recipe.root or Path(), self.reading.dropped)
-        return [*drops, *doubts_of(self.images, self.owners)]
+        return [*drops, *doubts_of(self.images, self.owners, self.twins)]
 
     @property
     def has_simulated_owners(self) -> bool:

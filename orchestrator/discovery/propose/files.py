@@ -1,11 +1,12 @@
 """The files that a user has named: the images without their masks, the tables, and the fields of both."""
 
 import os
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import cached_property
 from pathlib import Path
+from typing import TypeVar
 
 from quorate.infra.file_status import exists, is_dir, is_file
 from quorate.infra.formats import json_tables
@@ -21,11 +22,14 @@ from quorate.orchestrator.discovery.propose.tables import JOINED_NAME, TABLE_NAM
 from quorate.orchestrator.discovery.reading import Choices
 from quorate.schemas.errors import DataError
 from quorate.workers.data._opened_once import remembered
+from quorate.workers.data.images import Images
 from quorate.workers.data.reading.file_tree import FileTree, folder_entries, list_files
 from quorate.workers.data.reading.image_index import ImageIndex
 from quorate.workers.data.reading.layouts import match_layout
 from quorate.workers.data.reading.path_patterns import has_fields
 from quorate.workers.data.reading.recipe import Recipe
+
+AnyField = TypeVar("AnyField", bound=Field)
 
 MOST_SIDE_TABLES = 20
 """Tables in and beside the folder whose columns are fields, even if they have no labels."""
@@ -141,6 +145,11 @@ class Files:
         """Where these images are among those of the tree, and so among the values of a field."""
         start = len(os.path.join(self.tree.root, ""))
         return [self._places.get(os.fspath(path)[start:].replace(os.sep, "/")) for path in paths]
+
+    def for_images(self, fields: Sequence[AnyField], images: Images) -> list[AnyField]:
+        """The fields with the values of only these images, in their order."""
+        places = self.places(images.paths) if fields else []
+        return [replace(field, values=["" if i is None else field.values[i] for i in places]) for field in fields]
 
     @cached_property
     def _places(self) -> dict[str, int]:

@@ -7,7 +7,6 @@ import os
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 
-from quorate.orchestrator.discovery.options import Answer
 from quorate.orchestrator.discovery.propose.fields import ColumnField, Field
 from quorate.orchestrator.discovery.propose.files import Files
 from quorate.orchestrator.discovery.propose.sheets import Sheet, sample
@@ -20,17 +19,6 @@ def tables_of_other_files(fields: Iterable[Field], files: Files) -> dict[Path, s
     families = {own.table: own.family for own in fields if isinstance(own, ColumnField) and own.family}
     sheets = {columns.whole.file: columns.whole for family in families.values() for columns, _ in family.members}
     return {file: text for file, sheet in sheets.items() for text in _mismatch(sheet, files)}
-
-
-def with_caveats(answers: Iterable[Answer], files: Files) -> list[Answer]:
-    """The answers that name classes. Those from a table of other files say so."""
-    found = []
-    for option, gives in answers:
-        names = {part for name in option.roles["class"] for part in (name, *name.split("+"))}
-        tables = tables_of_other_files((own for own in files.columns if own.name in names), files)
-        caveat = f"; but {min(tables).name} lists other files" if tables else ""
-        found.append((option, gives + caveat))
-    return found
 
 
 def _mismatch(sheet: Sheet, files: Files) -> Iterator[str]:

@@ -6,8 +6,8 @@ from dataclasses import replace
 from itertools import filterfalse
 from pathlib import Path
 
-from quorate.orchestrator.discovery.check.doubts import MOSTLY
 from quorate.orchestrator.discovery.options import Answer, Option, Question
+from quorate.orchestrator.discovery.propose.class_answers import class_answers
 from quorate.orchestrator.discovery.propose.fields import DIGIT, ColumnField, Field, PathField, class_candidates
 from quorate.orchestrator.discovery.propose.files import Files
 from quorate.orchestrator.discovery.propose.folders import (
@@ -20,12 +20,12 @@ from quorate.orchestrator.discovery.propose.huggingface import huggingface_readi
 from quorate.orchestrator.discovery.propose.layout_roles import commonest_layout
 from quorate.orchestrator.discovery.propose.levels import Level
 from quorate.orchestrator.discovery.propose.masks import masks_among
-from quorate.orchestrator.discovery.propose.other_files import with_caveats
 from quorate.orchestrator.discovery.propose.renames import rename_patterns
 from quorate.orchestrator.discovery.propose.roles import Roles
 from quorate.orchestrator.discovery.propose.split_lists import with_lists
+from quorate.orchestrator.discovery.propose.tables import tables_among
 from quorate.orchestrator.discovery.reading import Choices, Reading
-from quorate.orchestrator.discovery.show.field_list import class_answers
+from quorate.orchestrator.formatting import listed
 from quorate.schemas.errors import DataError
 from quorate.schemas.names import separator_variants
 from quorate.workers.data.findings import Finding, left_out, note
@@ -43,6 +43,9 @@ NEAR = 1.5
 """Layouts whose score is at most this much below the best count as other readings. Tables always do."""
 
 MOST_OTHERS = 3
+
+MOSTLY = 0.8
+"""The share that makes a rule."""
 
 LAYOUT_HINT = "say where the classes are, e.g. --layout '{class}_*' or --role class=FIELD, or name a table of labels"
 
@@ -207,15 +210,17 @@ def _without_classes(files: Files) -> DataError:
         return DataError(f"the layout has no {{class}}, and {tree.root} has no table of labels", hint=LAYOUT_HINT)
     candidates = [field for field in class_candidates(files.fields) if not _names_groups(field, tree)]
     if words := [own for own in candidates if isinstance(own, ColumnField) or not any(map(DIGIT.search, own.counts))]:
-        answers = with_caveats(class_answers(words), files)
+        answers = class_answers(words, files)
         return Question(f"{tree.root}: which field has the classes?", [*answers, *_as_layout(words[0])])
     if other := next(iter(files.joined.problems), None) or other_source(tree.root / path for path in tree.others):
         return DataError(f"no classes were found, and {other.message}", hint=other.hint)
     folders = {(tree.root / path).parent for path in tree.images}
+    message = f"{tree.root}: paths such as {tree.images[0]} name no classes"
     if len(folders) == 1 and tree.root not in folders:
         message = f"{tree.root} has a single class, {folders.pop().name!r}: a classifier needs two"
-        return DataError(message, hint=LAYOUT_HINT)
-    return DataError(f"{tree.root}: paths such as {tree.images[0]} name no classes", hint=LAYOUT_HINT)
+    if tables := [path for path in tables_among(tree) if not path.lower().endswith(".txt")]:
+        message += f"; tables that were seen but not used: {listed(tables, 4)}"
+    return DataError(message, hint=LAYOUT_HINT)
 
 
 def _names_groups(field: Field, tree: FileTree) -> bool:

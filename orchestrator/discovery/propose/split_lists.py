@@ -2,7 +2,7 @@
 
 import re
 from collections import defaultdict
-from collections.abc import Collection
+from collections.abc import Collection, Iterator
 from pathlib import Path
 
 from quorate.infra.files import open_regular
@@ -11,7 +11,7 @@ from quorate.orchestrator.discovery.propose.tables import without_side_files
 from quorate.orchestrator.discovery.reading import Reading
 from quorate.orchestrator.formatting import listed
 from quorate.schemas.errors import DataError
-from quorate.workers.data.findings import note
+from quorate.workers.data.findings import Finding, note
 from quorate.workers.data.reading.file_tree import FileTree
 from quorate.workers.data.reading.image_index import ImageIndex
 from quorate.workers.data.reading.part_names import PART_NAME, part_named
@@ -42,10 +42,11 @@ def with_lists(reading: Reading, tree: FileTree) -> Reading:
     return reading.with_findings(*notes)
 
 
-def unused_lists(tree: FileTree, used: Collection[Path]) -> list[str]:
-    """A line on the text files that seem to give a split and are not among these, or none."""
-    lists = [path for path in _lists(tree) if tree.root / path not in used]
-    return [f"not used as a split: {listed(lists, MOST_NAMED)} (to keep it, {CURE})"] if lists else []
+def unused_lists(tree: FileTree, used: Collection[Path]) -> Iterator[Finding]:
+    """Name the text files that seem to give a split and are not among these."""
+    if lists := [path for path in _lists(tree) if tree.root / path not in used]:
+        text = f"not used as a split: {listed(lists, MOST_NAMED)}"
+        yield Finding("other lists", text, f"to keep it, {CURE}", level="note", paths=lists, role="split")
 
 
 def _problem(recipe: Recipe) -> str:

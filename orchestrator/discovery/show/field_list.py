@@ -3,13 +3,13 @@
 import re
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
-from itertools import compress
 from pathlib import Path
 from posixpath import dirname
 from typing import NamedTuple
 
 from quorate.orchestrator.discovery.check.trial import Trial
-from quorate.orchestrator.discovery.options import Answer, Option, either
+from quorate.orchestrator.discovery.options import either
+from quorate.orchestrator.discovery.propose.class_answers import LONGEST_VALUE, MOST_VALUES, common_values, first_values
 from quorate.orchestrator.discovery.propose.columns import divide_alike
 from quorate.orchestrator.discovery.propose.fields import HASH, MOST, ColumnField, Field, PathFields, below
 from quorate.orchestrator.discovery.propose.files import Files
@@ -18,13 +18,11 @@ from quorate.orchestrator.discovery.propose.table_rows import rival_folders
 from quorate.orchestrator.discovery.show.folder_list import folder_lines
 from quorate.orchestrator.formatting import counted, listed, plain
 from quorate.schemas.validation_errors import shorten
-from quorate.workers.data.images import Images
 from quorate.workers.data.reading.name_words import stem
 from quorate.workers.data.reading.neighbours import has_numbers, has_times
-from quorate.workers.data.reading.part_names import parts_within
 
-WIDTH, LONGEST_VALUE, LONGEST_NAME = 80, 24, 24
-"""Characters of a line, of a value in it, and of the first column."""
+WIDTH, LONGEST_NAME = 80, 24
+"""Characters of a line, and of the first column."""
 
 FEW_VALUES, STRAY_IMAGES = 40, 4
 """A field with at most so many values shows those that at most so many images have."""
@@ -33,9 +31,6 @@ MOST_FORMS = 4
 """Examples of the paths."""
 
 LISTS = "the names of lists and tables"
-
-MOST_ANSWERS, MOST_VALUES = 3, 12
-"""Fields that a question offers for the classes, and values that are shown of a field."""
 
 
 class Row(NamedTuple):
@@ -57,8 +52,8 @@ class Row(NamedTuple):
 
     def description(self, width: int) -> str:
         """The count and as many values as fit, at least two."""
-        texts = (f"{self.extent}: {_first(self.values, shown)}" for shown in range(len(self.values), 1, -1))
-        shortest = f"{self.extent}: {_first(self.values, 2)}" if self.values else self.extent
+        texts = (f"{self.extent}: {first_values(self.values, shown)}" for shown in range(len(self.values), 1, -1))
+        shortest = f"{self.extent}: {first_values(self.values, 2)}" if self.values else self.extent
         return next((text for text in texts if len(text) <= width), shortest)
 
 
@@ -66,8 +61,6 @@ def rows_of(files: Files, trial: Trial | None = None) -> list[Row]:
     """A row for each field. trial: what was read, whose roles the rows then show. Raises DataError."""
     fields, tree = _without_illustrations(files, trial) if trial else files.fields, files.tree
     roles = _roles(fields, files, trial) if trial else [""] * len(fields)
-    flags = trial.reading.recipe.flags if trial else ()
-    roles = ["class" if field.name in flags else role for field, role in zip(fields, roles, strict=True)]
     rows = [_row(field, role, tree.root) for field, role in zip(fields, roles, strict=True)]
     paths = [] if files.is_huggingface else [tree.root / path for path in sample(tree.images)]
     if paths and has_numbers(paths):
@@ -139,40 +132,10 @@ def _which_folder(field: Field | None, files: Files) -> Iterator[str]:
             yield plain(f"    its rows fit two folders, so also add {either(answers)}")
 
 
-def class_answers(fields: Sequence[Field]) -> list[Answer]:
-    """The options that make the first of these fields the classes."""
-    answers = dict(_class_answer(own, fields) for own in fields)
-    return [(Option(roles={"class": names}), gives) for names, gives in answers.items()][:MOST_ANSWERS]
-
-
-def _class_answer(field: Field, fields: Sequence[Field]) -> tuple[tuple[str, ...], str]:
-    """Columns with 0 or 1 for one class each are offered together."""
-    if isinstance(field, ColumnField) and field.family and field.title in field.family.flags:
-        columns = (own for own in fields if isinstance(own, ColumnField) and own.table == field.table)
-        if len(names := [own.name for own in columns if own.title in field.family.flags]) > 1:
-            return ("+".join(names),), "or only one of these"
-    return _with_other_parts(field, fields), _first(_examples(field), 4)
-
-
-def _with_other_parts(field: Field, fields: Sequence[Field]) -> tuple[str, ...]:
-    """A column of the table for one part of the split, and its namesakes in the tables for other parts."""
-    if not (isinstance(field, ColumnField) and parts_within(field.table.name)):
-        return (field.name,)
-    others = [own for own in fields if isinstance(own, ColumnField) and own.title == field.title]
-    others = [own for own in others if parts_within(own.table.name) - parts_within(field.table.name)]
-    return (field.name, *(own.name for own in others))
-
-
-def values_of(fields: Sequence[Field], images: Images, files: Files) -> list[list[str]]:
-    """For each field, its values in the order of the images that were read."""
-    order = files.places(images.paths) if fields else []
-    return [["" if place is None else field.values[place] for place in order] for field in fields]
-
-
 def _row(field: Field, role: str, root: Path) -> Row:
     count, having = counted(len(field.counts), "value"), field.counts.total()
     count += f" in {having:,} images" if having < MOST * len(field.values) else ""
-    row = Row(plain(field.name), role, count, _examples(field), rare=() if role else _rare(field), field=field)
+    row = Row(plain(field.name), role, count, common_values(field), rare=() if role else _rare(field), field=field)
     if not isinstance(field, ColumnField):
         return row
     if not field.column:
@@ -182,7 +145,7 @@ def _row(field: Field, role: str, root: Path) -> Row:
 
 
 def _rare(field: Field) -> list[str]:
-    """Slips and illustrations, which would become classes of their own."""
+    """Return the rare values: slips and illustrations, which would become classes of their own."""
     rare = {value: count for value, count in field.counts.items() if count <= STRAY_IMAGES}
     common = len(field.counts) - len(rare)
     if (
@@ -195,40 +158,22 @@ def _rare(field: Field) -> list[str]:
     return [f"{shorten(value, LONGEST_VALUE)} ({rare[value]})" for value in sorted(rare, key=len)]
 
 
-def _examples(field: Field) -> list[str]:
-    """The commonest values, in the order of the alphabet if these are all."""
-    values = [shorten(plain(value), LONGEST_VALUE) for value, _ in field.counts.most_common(MOST_VALUES)]
-    values = [f"'{value}'" if "," in value else value for value in values]
-    return [*values, "..."] if len(field.counts) > MOST_VALUES else sorted(values)
-
-
 def _roles(fields: Sequence[Field], files: Files, trial: Trial) -> list[str]:
-    """A field with further values in unread images is only marked if no other field has its role."""
-    values = values_of(fields, trial.images, files)
-    roles = [_role(own, trial) for own in values]
-    are_exact = [field.counts.keys() <= set(own) for field, own in zip(fields, values, strict=True)]
-    settled = set(compress(roles, are_exact))
-    return [role if is_exact or role not in settled else "" for role, is_exact in zip(roles, are_exact, strict=True)]
-
-
-def _role(values: Sequence[str], trial: Trial) -> str:
-    """The first role that divides the images as these values do."""
+    """Return the role that each field has or repeats. It goes by the values, because a layout names no fields."""
     images = trial.images
-    owners = () if images.splits or trial.has_simulated_owners else images.clients or images.domains
-    roles = {"class": images.texts or images.labels.tolist(), "owner": owners, "group": images.groups}
-    if len(set(values)) < 2:
-        return ""
-    if images.parts and _is_split(values, images):
-        return "split"
-    found = next((role for role, own in roles.items() if own and divide_alike(values, own)), "")
-    return found if found == "group" or images.texts or all(values) else ""
-
-
-def _is_split(values: Sequence[str], images: Images) -> bool:
-    """Quorate may have taken the validation images from the training images."""
-    parts = [part.replace("val", "train") for part in images.parts] if images.is_val_added else images.parts
-    return divide_alike(values, parts)
-
-
-def _first(values: Sequence[str], count: int) -> str:
-    return ", ".join([*values[:count], *["..."] * (len(values) > count)])
+    divisions = {
+        "split": [part.replace("val", "train") for part in images.parts] if images.is_val_added else images.parts,
+        "class": images.texts or images.labels.tolist(),
+        "owner": () if images.splits or trial.has_simulated_owners else images.clients or images.domains,
+        "group": images.groups,
+    }
+    read = {i: own for i, own in enumerate(files.for_images(fields, images)) if len(set(own.values)) > 1}
+    roles = ["class" if field.name in trial.reading.recipe.flags else "" for field in fields]
+    for role, values in divisions.items():
+        alike = [i for i, own in read.items() if values and not roles[i] and divide_alike(own.values, values)]
+        if role in ("class", "owner") and not images.texts:
+            alike = [i for i in alike if all(read[i].values)]
+        without_further_values = [i for i in alike if len(read[i].counts) == len(fields[i].counts)]
+        for i in without_further_values or alike:
+            roles[i] = role
+    return roles

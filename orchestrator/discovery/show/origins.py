@@ -1,61 +1,42 @@
-"""Says where the classes, owners, groups and the split of labelled images came from, and what was not used."""
+"""Says where the classes, owners, groups and the split of labelled images came from."""
 
-import os
 from collections import Counter
-from collections.abc import Iterator, Sequence
-from itertools import chain
-from pathlib import Path
+from collections.abc import Iterator
 
-from quorate.infra.file_status import is_file
-from quorate.orchestrator.discovery.propose.files import Files
+from quorate.orchestrator.discovery.check.unused_tables import short_path
 from quorate.orchestrator.discovery.propose.layout_roles import field_in
-from quorate.orchestrator.discovery.propose.other_files import tables_of_other_files
-from quorate.orchestrator.discovery.propose.sheets import shape
-from quorate.orchestrator.discovery.propose.split_lists import unused_lists
-from quorate.orchestrator.discovery.propose.tables import TABLE_NAME, without_side_files
 from quorate.orchestrator.discovery.reading import COLUMN_OF
-from quorate.orchestrator.formatting import counted, listed, path_text
-from quorate.schemas.errors import DataError
+from quorate.orchestrator.formatting import counted, listed
 from quorate.schemas.experiment import Data
 from quorate.workers.data.images import NO_DOMAIN, Images
 from quorate.workers.data.reading.data_params import recipe_of
 from quorate.workers.data.reading.dicom_files import tags_of
 from quorate.workers.data.reading.field_values import open_main_tables
 from quorate.workers.data.reading.fields import MAIN, Column, Source
-from quorate.workers.data.reading.file_tree import FileTree, folder_entries
 from quorate.workers.data.reading.group_rules import GroupRule
-from quorate.workers.data.reading.layouts import matching_files
 from quorate.workers.data.reading.loader import unused_columns
 from quorate.workers.data.reading.old_keys import TableRule
 from quorate.workers.data.reading.path_patterns import placeholders_in
 from quorate.workers.data.reading.recipe import OBJECTIVES, Recipe
-from quorate.workers.data.reading.tables import plain, table_files
+from quorate.workers.data.reading.tables import plain
 from quorate.workers.data.train_test_split import PARTS
-
-SYSTEM_PREFIXES = ("._", "~$")
-"""How the names of the files begin that macOS and Excel put beside a table."""
-
-FEW_ALIKE = 3
-"""Of more tables whose names differ only in numbers, one is named."""
 
 MOST_OWNERS = 30
 """Owners that are named. Classes are all named."""
 
 
 class Origins:
-    """Where the roles of some images came from. usual: the layout, if the data need none. Raises DataError."""
+    """Where the roles of some images came from. The recipe is empty for other data sets. Raises DataError."""
 
-    def __init__(self, images: Images, data: Data, usual: Sequence[str] = ()) -> None:
-        self._images, self._data = images, data
-        self._recipe = recipe_of(data) or Recipe()
-        self._tables = open_main_tables(self._recipe)
-        self._layout = self._recipe.layout or usual
+    def __init__(self, images: Images, data: Data, recipe: Recipe) -> None:
+        self._images, self._data, self._recipe = images, data, recipe
+        self._tables = open_main_tables(recipe)
 
     @property
     def of_classes(self) -> str:
         """A few words, such as `the column 'dx' of labels.csv`."""
         recipe, role = self._recipe, next(own for own in OBJECTIVES if OBJECTIVES[own] == self._images.objective)
-        file = f" of {_short(recipe.file)}" if recipe.file and (recipe.flags or recipe.main_column(role)) else ""
+        file = f" of {short_path(recipe.file)}" if recipe.file and (recipe.flags or recipe.main_column(role)) else ""
         return (f"the columns {', '.join(recipe.flags)}" if recipe.flags else self._of(role)) + file
 
     @property
@@ -115,9 +96,9 @@ class Origins:
         old = [recipe.old.group] if role == "group" and recipe.old and recipe.old.group else []
         if fields := recipe.roles.get(role, old):
             return (" and " if role == "group" else ", or else ").join(map(self._field_text, fields))
-        if role in placeholders_in(*self._layout):
-            name = field_in(self._layout[0], role) if len(self._layout) == 1 else ""
-            return name or f"the layout {' and '.join(self._layout)}"
+        if role in placeholders_in(*recipe.layout):
+            name = field_in(recipe.layout[0], role) if len(recipe.layout) == 1 else ""
+            return name or f"the layout {' and '.join(recipe.layout)}"
         return "the names of the tables" if role in recipe.placeholders else ""
 
     def _field_text(self, field: Source) -> str:
@@ -132,7 +113,7 @@ class Origins:
 
 def origins(images: Images, data: Data) -> Iterator[str]:
     """A line for each role, for a command that uses all images. Raises DataError."""
-    found = Origins(images, data)
+    found = Origins(images, data, recipe_of(data) or Recipe())
     yield f"classes from {found.of_classes}: {class_counts(images)}"
     if without := images.texts.count(()):
         yield f"without a label, so with no finding: {counted(without, 'image')}"
@@ -152,79 +133,7 @@ def class_counts(images: Images) -> str:
     return ", ".join(f"{name} ({count:,})" for name, count in zip(images.classes, images.class_counts(), strict=True))
 
 
-def unused_tables(files: Files, data: Data) -> list[str]:
-    """A line on the tables in a folder and beside it that give no role, or none."""
-    if data.name == "huggingface":
-        return []
-    tree = files.tree
-    named = [path for path in (*tree.others, *tree.excluded) if TABLE_NAME.fullmatch(path)]
-    found = {tree.root / path for path in without_side_files(named, tree) if not path.lower().endswith(".txt")}
-    found |= {
-        *files.side_tables,
-        *(field.table for field in files.columns if field.column and is_file(field.table)),
-        *(own.sheet.file for family in files.families for own, _ in family.members if len(own.whole.rows) > 5),
-    }
-    used = _used_tables(data)
-    return _unused(found, used) + unused_lists(tree, used)
-
-
-def unused_tables_nearby(data: Data) -> list[str]:
-    """The same for an experiment or a site. It looks only into the root and beside the tables that are read."""
-    if data.name not in ("csv", "folder"):
-        return []
-    roots = [Path(str(root))] if (root := data.params.get("root")) else []
-    try:
-        used = _used_tables(data)
-        found = {file for folder in {*roots, *(table.parent for table in used)} for file in _tables_in(folder)}
-    except DataError:  # an entry of `tables` that no role needs may match nothing
-        return []
-    return _unused(found, used)
-
-
-def _tables_in(folder: Path) -> list[Path]:
-    names = [entry.name for entry in folder_entries(folder)]
-    tables = [name for name in names if TABLE_NAME.fullmatch(name) and not name.lower().endswith(".txt")]
-    others = FileTree(folder, images=[name for name in names if "." in name and not TABLE_NAME.fullmatch(name)])
-    return [folder / name for name in without_side_files(tables, others)]
-
-
-def other_files_warnings(files: Files, data: Data) -> list[str]:
-    """A warning if a table that is used lists other files. Without a root, its own files are read."""
-    if data.name == "huggingface" or "root" not in data.params or not (used := set(map(_short, _used_tables(data)))):
-        return []
-    texts = [text for table, text in tables_of_other_files(files.columns, files).items() if _short(table) in used]
-    return [f"warning: {text}; use it only if these images are versions of them" for text in texts[:1]]
-
-
-def _used_tables(data: Data) -> set[Path]:
-    recipe = recipe_of(data, opens_tables=False) or Recipe()
-    main = list(table_files(recipe.file, recipe.tables[MAIN].skip_tables)) if recipe.file else []
-    root = recipe.root or next(iter(main), Path()).parent
-    patterns = [recipe.split_lists, *(rule.table for rule in recipe.groups if isinstance(rule, TableRule))]
-    files = [matching_files(root / pattern, reads_json=True) for pattern in patterns if pattern]
-    files += [join.files(root, name) for name, join in recipe.tables.items() if name != MAIN]
-    return set(chain(main, *files))
-
-
-def _unused(found: set[Path], used: set[Path]) -> list[str]:
-    alike: dict[str, list[str]] = {}
-    read = set(map(os.path.realpath, used))
-    unread = (
-        file for file in found if os.path.realpath(file) not in read and not file.name.startswith(SYSTEM_PREFIXES)
-    )
-    for name in sorted(set(map(_short, unread)) - set(map(_short, used))):
-        alike.setdefault(shape(name), []).append(name)
-    names = [
-        ", ".join(own) if len(own) <= FEW_ALIKE else f"{own[0]} and {len(own) - 1:,} like it" for own in alike.values()
-    ]
-    return [f"tables that were not used: {listed(names, MOST_OWNERS)}"] if names else []
-
-
 def _rule_text(rule: GroupRule) -> str:
     if isinstance(rule, TableRule):
         return f"the column {rule.column!r} of {rule.table}"
     return f"the rule {rule}" if isinstance(rule, str) else str(rule)
-
-
-def _short(path: Path | str) -> str:
-    return path_text(Path(os.path.abspath(path))).removeprefix(f"{os.getcwd()}{os.sep}")
