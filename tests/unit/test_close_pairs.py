@@ -1,6 +1,5 @@
 """The most alike images that a split could part, and the warning when images are not independent."""
 
-import re
 from dataclasses import replace
 from pathlib import Path
 from random import Random
@@ -10,7 +9,7 @@ import pytest
 from PIL import Image
 
 from quorate.orchestrator.discovery.check import close_pairs
-from quorate.orchestrator.discovery.check.close_pairs import closest_pairs, pairs_warning
+from quorate.orchestrator.discovery.check.close_pairs import closest_pairs
 from quorate.workers.data.images import NO_DOMAIN, Images, build_images
 from quorate.workers.pixels import image_files
 from tests.support.alike_images import bursts, listed, scene
@@ -25,14 +24,14 @@ def test_frames_of_one_visit_are_the_closest_pairs_and_are_named_as_neighbours(t
     assert [visit(pair.one) for pair in pairs] == [visit(pair.other) for pair in pairs]
     assert len({path for pair in pairs for path in (pair.one, pair.other)}) == 20
     assert [pair.likeness for pair in pairs] == sorted((pair.likeness for pair in pairs), reverse=True)
-    assert re.match(r"neighbours by name look alike, such as trap_\d+.jpg and trap_\d+.jpg;", pairs_warning(pairs))
+    assert pairs[0].search.sign == "alike neighbours"
     assert closest_pairs(images) == pairs
 
 
 def test_images_of_one_group_are_no_pair_and_no_reason_to_warn(tmp_path):
     pairs = closest_pairs(bursts(tmp_path, has_groups=True), 3)
     assert [visit(pair.one) != visit(pair.other) for pair in pairs] == [True] * 3
-    assert pairs_warning(pairs) is None
+    assert not pairs[0].search.sign
 
 
 def test_with_a_given_split_only_pairs_across_it_count(tmp_path):
@@ -40,9 +39,9 @@ def test_with_a_given_split_only_pairs_across_it_count(tmp_path):
     by_visit = replace(images, parts=tuple("test" if visit(path) % 4 < 2 else "train" for path in images.paths))
     pairs = closest_pairs(by_visit)
     assert [(visit(pair.one) % 4 < 2) != (visit(pair.other) % 4 < 2) for pair in pairs] == [True] * 10
-    assert pairs_warning(pairs) is None
+    assert not pairs[0].search.sign
     by_frame = replace(images, parts=("train", "test") * 40)
-    assert pairs_warning(closest_pairs(by_frame)).startswith("neighbours by name")
+    assert closest_pairs(by_frame)[0].search.sign == "alike neighbours"
     assert closest_pairs(replace(images, parts=("train", "val") * 40, is_val_added=True)) == []
 
 
@@ -59,26 +58,25 @@ def test_classes_that_differ_and_names_that_drift_are_no_reason_to_warn(tmp_path
         return Image.blend(scene(1000 + kind), scene(100 * kind + number), 0.3)
 
     files = [listed(tmp_path / f"class-{k // 2}" / f"{k}_{n}.png", picture(k, n)) for k in range(4) for n in range(24)]
-    assert pairs_warning(closest_pairs(build_images(files))) is None
+    assert not closest_pairs(build_images(files))[0].search.sign
 
 
 def test_the_few_patients_with_two_images_are_found_by_their_names(tmp_path):
     visits = [(patient, visit) for patient in range(80) for visit in range(1 + (patient % 4 == 0))]
     files = [listed(tmp_path / "a" / f"{patient}_{visit}.png", scene(patient, visit)) for patient, visit in visits]
-    warning = pairs_warning(closest_pairs(build_images(files)))
-    assert re.match(
-        r"files whose names differ only in the last number look alike, such as (\d+)_0.png and \1_1", warning
-    )
+    search = closest_pairs(images := build_images(files))[0].search
+    patients = {images.paths[i].name.partition("_")[0] for i in search.evidence[0]}
+    assert (search.sign, len(patients)) == ("alike series", 1)
 
 
 def test_variants_are_found_by_their_names_in_other_folders_and_without_names(tmp_path):
     variants = {"plain": scene, "mirrored": lambda n: scene(n, 0).transpose(Image.Transpose.FLIP_LEFT_RIGHT)}
     files = [listed(tmp_path / how / "a" / f"{n}.png", make(n)) for how, make in variants.items() for n in range(24)]
-    warning = pairs_warning(closest_pairs(images := build_images(files)))
-    assert re.match(r"files with the same name look alike, such as mirrored.a.(\d+).png and plain.a.\1.png;", warning)
+    search = closest_pairs(images := build_images(files))[0].search
+    assert (search.sign, len({images.paths[i].name for i in search.evidence[0]})) == ("alike namesakes", 1)
     names = Random(0).sample(range(48), 48)
     paths = [path.rename(tmp_path / f"{name}.png") for path, name in zip(images.paths, names, strict=True)]
-    assert pairs_warning(closest_pairs(replace(images, paths=paths))).startswith("many images have a near copy")
+    assert closest_pairs(replace(images, paths=paths))[0].search.sign == "near copies"
 
 
 @pytest.mark.parametrize(("bound", "value"), [("MOST_FILES", 60), ("MOST_WORK", 60 * (64 * 64 + 12_342))])
@@ -96,7 +94,7 @@ def test_the_sample_is_bounded_and_still_finds_bursts_among_many_files(tmp_path,
     labels = np.array([int(path.stem) // 100 for path in paths])
     pairs = closest_pairs(Images(paths, labels, (NO_DOMAIN,) * 5000, tuple(map(str, range(50)))))
     assert len(opened) == len(set(opened)) == pairs[0].search.compared == 60
-    assert pairs_warning(pairs).startswith("neighbours by name")
+    assert pairs[0].search.sign == "alike neighbours"
 
 
 def test_damaged_missing_and_flat_files_do_no_harm(tmp_path):
@@ -106,4 +104,3 @@ def test_damaged_missing_and_flat_files_do_no_harm(tmp_path):
     (pair,) = closest_pairs(images)
     assert (pair.likeness, pair.search.compared) == (0, 2)
     assert closest_pairs(images.take(np.array([2]))) == closest_pairs(images.take(np.array([0, 1]))) == []
-    assert pairs_warning([]) is None

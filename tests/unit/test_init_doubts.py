@@ -32,19 +32,19 @@ def test_folds_are_no_owners() -> None:
     photos("data/cross_validation/split{p}/{c}/{p}{i}.jpg", i=range(2))
     result = found("data")
     assert (result.images.classes, result.images.clients, len(result.images)) == (PETS, (), 24)
-    assert "simulated" in result.said and len(found("data", "--role", "owner=folder2").owners.clients) == 6
+    assert result.has_simulated_owners and len(found("data", "--role", "owner=folder2").owners.clients) == 6
 
 
 @pytest.mark.parametrize("parts", [("Images", "Test"), ("_train", "_test")])
 def test_a_class_with_a_folder_for_each_part_is_a_question(parts: tuple[str, str]) -> None:
     photos("data/{c}{k}/{i}.png", k=parts)
-    assert answers("one class in several parts of a split")[0].images.classes == PETS
+    assert answers("spelling")[0].images.classes == PETS
 
 
 def test_one_class_in_two_folders_is_a_question_also_among_many_classes() -> None:
     names = "Ant Aphid Beetle Borer Cricket Hopper Locust Maggot Midge Mite Moth Skipper Thrips Weed_train Weed_test"
     photos("data/{c}/{i}.jpg", (8, 8), c=names.split())
-    joined, kept = answers("'Weed_test' and 'Weed_train' may be one class")
+    joined, kept = answers("spelling")
     assert (len(joined.images.classes), len(kept.images.classes)) == (14, 15)
     written = Path("e.yaml").read_text()
     assert all(f"{name} (5)" in kept.said and name in written for name in names.split())
@@ -81,9 +81,10 @@ def test_one_slip_in_a_long_table_is_left_out_and_several_labels_are_announced()
     table("data/a.csv", "image,label", "{c}{i}.png,{c}", "cat0.png,dog", i=range(60))
     result = found("data")
     assert (result.images.objective, result.images.class_counts().tolist()) == ("single_label", [59, 60])
-    assert "left out (rows with different labels): data/cat0.png" in result.said
+    assert result.paths("its rows differ in the class") == ["cat0.png"]
     table("data/a.csv", "image,label", "{c}{i}.png,{c}", "cat{p}.png,dog", i=range(60))
-    assert "an image may have several labels: 6 have more than one" in found("data/a.csv").said
+    several = found("data/a.csv")
+    assert several.images.texts.count(PETS) == 6 and "several labels: 6" in several.said
     with pytest.raises(DataError, match="is listed twice"):
         found("data", "--column", "label=label")
 
@@ -105,16 +106,15 @@ def test_of_two_owners_with_the_same_files_one_is_read() -> None:
     photos("data/by_hospital/{s}/{c}/{s}{i}.png")
     shutil.copytree("data/by_hospital", "data/randomly")
     result = found("data")
-    assert len(result.images) == 20 and "hold the same files" in result.said and "warning" not in result.said
-    assert "left out (excluded folders): randomly" in result.said
+    assert len(result.images) == 20 and "one owner" in result.kinds and not result.warnings
+    assert result.paths("excluded folders") == ["randomly"]
 
 
 def test_an_owner_with_files_of_its_own_is_not_left_out_unasked() -> None:
     photos("data/first/{c}/{i}.png", i=range(10))
     shutil.copytree("data/first", "data/second")
     photos("data/third/{c}/other{i}.png", i=range(4))
-    with pytest.raises(DataError, match="hold the same files"):
-        quorate.init("data")
+    assert [len(answer.images) for answer in answers("copies")] == [20, 48]
 
 
 @pytest.mark.parametrize(
@@ -132,7 +132,7 @@ def test_versions_of_the_same_pictures_are_no_classes(versions: tuple[str, str],
 @pytest.mark.parametrize("series", [("SE000001", "SE000002"), ("axial", "coronal")])
 def test_series_are_neither_classes_nor_owners(series: tuple[str, str]) -> None:
     scans("data/{c}/patient{c}{p}/{k}/IM{i}.dcm", k=series, i=range(2), p=range(4), SeriesInstanceUID="{c}{p}{k}")
-    result = answers("are series of the same DICOM studies")[0] if "axial" in series else found("data")
+    result = answers("storage")[0] if "axial" in series else found("data")
     assert (result.images.classes, result.images.clients, len(set(result.images.groups))) == (PETS, (), 8)
 
 
@@ -140,15 +140,14 @@ def test_series_are_neither_classes_nor_owners(series: tuple[str, str]) -> None:
 def test_owners_that_give_the_class_away_are_a_question_and_a_warning_of_check() -> None:
     photos("data/north/cat/{i}.png", i=range(10))
     photos("data/{o}/dog/{i}.png", i=range(10))
-    assert "warning: the owner gives the class away" in answers("the owner gives the class away")[-1].said
-    assert "the owner gives the class away" in str(quorate.check("e.yaml", model=TOY).warnings)
+    assert str(answers("gives away")[-1].finding("gives away")) in quorate.check("e.yaml", model=TOY).warnings
 
 
 def test_a_picture_among_the_tools_of_a_download_is_no_owner_and_no_class() -> None:
     photos("data/scans/{c}/{i}.png", (8, 8), i=range(50))
     photos("data/tools/icons/logo.png")
     result = found("data")
-    assert (result.images.classes, len(result.images)) == (PETS, 100) and "warning" not in result.said
+    assert (result.images.classes, len(result.images)) == (PETS, 100) and not result.warnings
 
 
 def test_measurements_are_refused_unless_the_user_insists() -> None:
@@ -156,22 +155,23 @@ def test_measurements_are_refused_unless_the_user_insists() -> None:
     table("data/labels.csv", "path,target", "{p}{i}.png,{p}{i}.5")
     with pytest.raises(DataError, match=r"30 classes look like measurements.*\(--column label=target \(the same"):
         found("data")
-    assert "warning: no image is left for the test" in found("data", "--column", "label=target").said
+    assert {"measurements", "untested"} <= answers("measurements")[-1].warnings
 
 
 @pytest.mark.parametrize("column", ["Classification", "verdict"])
 def test_a_column_of_rare_diagnoses_gives_way(column: str) -> None:
     photos("data/{c}{p}{i}.png", i=range(2))
     table("data/clinical.csv", f"file,Diagnosis,{column}", "{c}{p}{i}.png,{c} type {p},{c}", i=range(2))
-    result = found("data") if column == "Classification" else answers("12 classes have fewer than 5 images")[0]
+    result = found("data") if column == "Classification" else answers("rare")[0]
     assert result.images.classes == PETS
 
 
 def test_a_class_that_may_be_spelled_twice_is_a_question() -> None:
     photos("data/berlin/{c}/{i}.png", i=range(6))
     photos("data/paris/{c}/{i}.png", c=["cats", "dog"])
-    joined, kept = answers("'cat' and 'cats' may be one class")
+    joined, kept = answers("spelling")
     assert (joined.images.classes, kept.images.classes) == (PETS, ("cat", "cats", "dog"))
+    assert kept.following("spelling").images.classes == PETS
 
 
 @pytest.mark.parametrize(
@@ -255,12 +255,12 @@ def test_a_folder_without_labels_is_counted_and_left_out(folder: str) -> None:
     photos("data/train/{c}/{i}.png" if "/" in folder else "data/{c}/{i}.png")
     photos(f"data/{folder}/{{p}}{{i}}.png")
     result = found("data")
-    assert result.images.classes == PETS and "left out (no label): 30" in result.said and "warning" not in result.said
+    assert result.images.classes == PETS and len(result.paths("no label")) == 30 and not result.warnings
 
 
 def test_unlabeled_may_be_one_of_two_classes() -> None:
     photos("data/{c}/{i}.png", c=["labeled", "unlabeled"])
-    assert "warning: the class 'unlabeled' may hold images without a label" in found("data").said
+    assert found("data").warnings == {"unlabelled class"}
 
 
 def test_rows_without_a_label_are_counted_and_left_out() -> None:
@@ -268,7 +268,7 @@ def test_rows_without_a_label_are_counted_and_left_out() -> None:
     table("data/labels.csv", "id,label,site", "{c}{i},{c},north", "new{i},,")
     result = found("data")
     assert (result.images.classes, len(result.images), list(result.owners.clients)) == (PETS, 10, ["north"])
-    assert "left out (no label): 5" in result.said and "not in the table" not in result.said
+    assert len(result.paths("no label")) == 5 and "not in the table" not in result.kinds
 
 
 @pytest.mark.slow
@@ -290,7 +290,7 @@ def test_dicom_files_that_are_no_scans_are_counted_and_left_out() -> None:
     scans("data/overview/{p}/scout.dcm", c=["overview"], ImageType="ORIGINAL\\PRIMARY\\LOCALIZER")
     result = found("data", "--layout", "{class}/**")
     assert result.images.class_counts().tolist() == [12, 12, 6]
-    assert all(f"left out (DICOM {kind}): 12" in result.said for kind in ("localizers", "screenshots", "segmentations"))
+    assert all(len(result.paths(f"DICOM {kind}")) == 12 for kind in ("localizers", "screenshots", "segmentations"))
 
 
 @pytest.mark.slow

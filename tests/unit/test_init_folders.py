@@ -60,7 +60,7 @@ def test_the_layout_is_found(template: str, layout: str | None, owners: int, gro
     assert result.labels() == expected
     assert result.params.get("layout") == (layout and [layout])
     assert len(result.owners.clients) in ([owners] if owners else [3, 4])  # 10 images are too few to test four
-    assert ("simulated" in result.said) == (not owners)
+    assert (result.has_simulated_owners) == (not owners)
     assert all(len(owner.parts.test) for owner in result.owners.clients.values())
     assert len(set(result.images.groups)) == groups
     assert f"2 classes: cat ({len(expected) // 2}), dog ({len(expected) // 2})" in result.said
@@ -100,7 +100,7 @@ def test_numbered_folders_may_be_owners_or_patients() -> None:
 def test_owners_that_share_no_class_are_warned_of() -> None:
     photos("data/cat/{name}/{i}.png", name=["smith", "miller"])
     photos("data/dog/{name}/{i}.png", name=["jones", "brown"])
-    assert "warning: no two owners share a class" in found("data").said
+    assert "no shared class" in found("data").warnings
     assert "{class}/{group}/*" in " ".join(quorate.check("e.yaml", model=TOY).warnings)
     with pytest.raises(DataError, match=r"classes or patients\? The names of classes leave the site"):
         run_init("data", "--site")
@@ -123,7 +123,7 @@ def test_pictures_of_a_readme_and_side_files_are_left_out_and_counted() -> None:
     photos("data/overview.jpg")
     result = found("data")
     assert len(result.images) == 10
-    assert "left out (outside the layout): overview.jpg\nleft out (not images): 10 (.json)" in result.said
+    assert result.paths("outside the layout") == ["overview.jpg"] and "not images" in result.kinds
 
 
 def test_a_flat_test_folder_without_labels_is_left_out_although_it_is_larger() -> None:
@@ -131,13 +131,13 @@ def test_a_flat_test_folder_without_labels_is_left_out_although_it_is_larger() -
     photos("data/test/{i}.jpg", i=range(30))
     result = found("data")
     assert (result.images.classes, len(result.images), result.images.parts) == (PETS, 10, ())
-    assert "left out (outside the layout): 30, such as test/0.jpg" in result.said
+    assert set(result.paths("outside the layout")) == set(expand("test/{i}.jpg", i=range(30)))
 
 
 def test_test_images_without_a_label_are_warned_of_and_can_be_excluded() -> None:
     photos("data/train/{c}/{i}.jpg")
     photos("data/test/unknown/{i}.jpg")
-    assert "warning: tested but never trained on here: 'unknown'" in found("data").said
+    assert "never trained" in found("data").warnings
     assert found("data", "--exclude", "test").images.classes == PETS
 
 
@@ -168,7 +168,7 @@ def test_masks_are_left_out(images: str, mask_files: list[str]) -> None:
         masks(f"data/{template}")
     result = found("data")
     assert (set(result.images.paths), result.images.classes) == (wanted, PETS)
-    assert "taken for masks" in result.said and "warning" not in result.said
+    assert "masks" in result.kinds and not result.warnings
 
 
 def test_check_warns_of_masks_and_its_cure_works() -> None:
@@ -193,7 +193,7 @@ def test_split_lists_are_kept() -> None:
     table("data/real_test.txt", "", "e:\\old\\real\\{c}\\4.jpg 0")
     result = found("data")
     assert {path.name for path in result.files("test")} == {"4.jpg"} and len(result.files("test")) == 2
-    assert "real_train.txt and real_test.txt are kept as the split" in result.said
+    assert "given split" in result.kinds
 
 
 @pytest.mark.parametrize(
@@ -204,7 +204,7 @@ def test_split_lists_that_do_not_fit_are_named(train: range, why: str) -> None:
     table("data/train.txt", "", "{c}/{i}.jpg", i=train)
     table("data/test.txt", "", "{c}/4.jpg")
     result = found("data")
-    assert "the split in {split}.txt is not used" in result.said and why in result.said and not result.images.parts
+    assert why in result.finding("unused lists").text and not result.images.parts
 
 
 def test_lists_with_further_words_are_named_and_a_pattern_reads_them() -> None:
@@ -214,9 +214,8 @@ def test_lists_with_further_words_are_named_and_a_pattern_reads_them() -> None:
             table(f"data/lists/{pet}/{part}CT_{pet}.txt", "", pet + "%{i}.png", i=numbers)
     texts("data/lists/cat/train_loss.log")
     result = found("data")
-    assert "not used as a split: lists/cat/testCT_cat.txt" in result.said and not result.images.parts
-    assert "add --role 'split=**/{split}*.txt'" in " ".join(result.said.split())
-    images = found("data", "--force", "--role", "split=**/{split}*.txt").images
+    assert "lists/cat/testCT_cat.txt" in result.paths("other lists") and not result.images.parts
+    images = result.following("unused split").images
     tested = {path.name for path, part in zip(images.paths, images.parts, strict=True) if part == "test"}
     assert tested == {"cat_5.png", "dog_5.png"}  # the download has replaced the % in their names
 
@@ -226,10 +225,7 @@ def test_lists_that_give_no_split_are_named_also_in_deep_folders() -> None:
     table("data/a/b/c/trainCats.txt", "", "cat{i}.png")
     texts("data/train_test_split.txt", "1 0\n2 1\n")
     texts("data/{name}.txt", "cat0.png", name=["trainer", "latest"])
-    said = " ".join(found("data").said.split())
-    assert (
-        "not used as a split: a/b/c/trainCats.txt, train_test_split.txt (to keep it, add --role split=PATTERN" in said
-    )
+    assert found("data").paths("other lists") == ["a/b/c/trainCats.txt", "train_test_split.txt"]
 
 
 @pytest.mark.parametrize(
@@ -240,7 +236,7 @@ def test_lists_with_unclear_names_are_named_and_not_used(train: str, test: str) 
     table(f"data/{train}.txt", "", "{c}/{c}{i}.png 1", i=range(4))
     table(f"data/{test}.txt", "", "{c}/{c}4.png")
     result = found("data")
-    assert f"not used as a split: {test}.txt, {train}.txt" in result.said and not result.images.parts
+    assert result.paths("other lists") == [f"{test}.txt", f"{train}.txt"] and not result.images.parts
 
 
 def test_of_several_folds_one_is_offered() -> None:
@@ -248,10 +244,9 @@ def test_of_several_folds_one_is_offered() -> None:
     for fold in (1, 2):
         table(f"data/trainlist0{fold}.txt", "", "{c}/{c}{i}.png", i=[i for i in range(5) if i != fold])
         table(f"data/testlist0{fold}.txt", "", "{c}/{c}{i}.png", i=[fold])
-    assert "add --role 'split={split}list01.txt'" in " ".join(found("data").said.split())
-    chosen = found("data", "--force", "--role", "split={split}list01.txt")
+    chosen = found("data").following("unused split")
     assert {path.name for path in chosen.files("test")} == {"cat1.png", "dog1.png"}
-    assert "not used as a split: testlist02.txt, trainlist02.txt" in chosen.said
+    assert chosen.paths("other lists") == ["testlist02.txt", "trainlist02.txt"]
 
 
 def test_a_list_beside_those_that_are_used_is_named() -> None:
@@ -259,7 +254,7 @@ def test_a_list_beside_those_that_are_used_is_named() -> None:
     for name, numbers in {"train": range(8), "val": range(8, 11), "test01": [11]}.items():
         table(f"data/{name}.txt", "", "{c}/{c}{i}.png", i=numbers)
     result = found("data")
-    assert result.params["split_lists"] == "{split}.txt" and "not used as a split: test01.txt" in result.said
+    assert result.images.parts and result.paths("other lists") == ["test01.txt"]
 
 
 def test_a_training_list_whose_name_ends_in_test_is_never_tested_on() -> None:
@@ -267,7 +262,7 @@ def test_a_training_list_whose_name_ends_in_test_is_never_tested_on() -> None:
     for name, numbers in {"a_train": range(3), "a_test": [3], "a_train_wo_test": [4]}.items():
         table(f"data/{name}.txt", "", "{c}/{c}{i}.png", i=numbers)
     result = found("data")
-    assert not result.images.parts and "a_train_wo_test.txt" in result.said
+    assert not result.images.parts and "a_train_wo_test.txt" in result.paths("other lists")
 
 
 def test_a_table_is_read_although_examples_lie_beside_the_split_and_are_named_after_its_columns() -> None:
@@ -284,8 +279,8 @@ def test_chosen_lists_that_leave_out_many_images_are_warned_of() -> None:
     photos("data/{c}/{c}{i}.png", i=range(12))
     for name, numbers in {"trainA": range(5), "testA": [5]}.items():
         table(f"data/{name}.txt", "", "{c}/{c}{i}.png", i=numbers)
-    said = found("data", "--role", "split={split}A.txt").said
-    assert "warning: the chosen split covers only 12 of 24 images" in said
+    result = found("data", "--role", "split={split}A.txt")
+    assert len(result.images) == 12 and "partial role" in result.warnings
 
 
 def test_a_plot_with_the_name_of_a_table_does_not_hide_it() -> None:
@@ -302,9 +297,7 @@ def test_tables_that_add_a_split_to_class_folders_are_offered() -> None:
     for name, numbers in {"labels": range(5), "train": range(4), "test": [4]}.items():
         rows = [f"{i},{pet}/{pet}{i}.png,{pet},{i % 3}" for pet in PETS for i in numbers]
         Path(f"data/{name}.csv").write_text("\n".join(["row,image,kind,scent", *rows]))
-    assert "give a split of 10 images; to keep it, add --role 'split={split}.csv'" in " ".join(
-        found("data").said.split()
-    )
+    assert {path.name for path in found("data").following("unused split").files("test")} == {"cat4.png", "dog4.png"}
     chosen = found("data", "--force", "--role", "class={split}.csv:kind")
     assert {path.name for path in chosen.files("test")} == {"cat4.png", "dog4.png"}
 
@@ -315,8 +308,7 @@ def test_folders_with_the_same_files_are_named_and_one_option_leaves_a_set_out()
         copy.parent.mkdir(parents=True, exist_ok=True)
         copy.write_bytes(path.read_bytes())
     photos("data/tool/source/images/{i}.png", i=range(2))
-    said = " ".join(found("data", "--layout", "sets/**/{class}/*").said.split())
-    assert "several folders hold the same files, such as all and parted" in said
+    assert "all and parted" in found("data", "--layout", "sets/**/{class}/*").finding("copies").text
     result = found("data", "--exclude", "parted")
     assert result.images.classes == PETS and len(result.images) == 240
 
@@ -324,18 +316,18 @@ def test_folders_with_the_same_files_are_named_and_one_option_leaves_a_set_out()
 def test_a_table_is_not_offered_for_the_classes_if_it_agrees_or_has_another_role() -> None:
     photos("data/{c}/{c}{i}.png", i=range(12))
     table("data/some.csv", "file,class", "{c}{i}.png,{c}", i=range(8))
-    assert "a table may have them" not in found("data").said
+    assert "other classes" not in found("data").kinds
     rows = [f"{pet}{i}.png,{'uvwxyz'[i % 6]}" for pet in PETS for i in range(12)]
     table("data/some.csv", "file,donor", *rows)
-    assert "a table may have them" in found("data").said
-    assert "a table may have them" not in found("data", "--role", "group=donor").said
+    assert found("data").following("other classes").images.classes == tuple("uvwxyz")
+    assert "other classes" not in found("data", "--role", "group=donor").kinds
 
 
 def test_spellings_that_differ_in_separators_are_one_class_or_are_named() -> None:
     photos("data/berlin/{c}/{i}.png", c=["oak tree", "fir"], i=range(6))
     photos("data/paris/{c}/{i}.png", c=["oak_tree", "fir"])
     result = found("data")
-    assert result.images.classes == ("fir", "oak tree") and "'oak tree' and 'oak_tree' are one class" in result.said
+    assert result.images.classes == ("fir", "oak tree") and "renamed" in result.kinds
     by_hand = quorate.check({"data": {"params": {"root": "data"}}, "model": TOY, "method": "fedavg"})
     assert any("'oak tree' and 'oak_tree' count as different classes" in text for text in by_hand.warnings)
 
@@ -344,9 +336,9 @@ def test_an_owner_without_a_readable_file_is_named() -> None:
     photos("data/{o}/{c}/{i}.jpg")
     texts("data/south/{c}/{i}.jpg", "version https://git-lfs.github.com/spec/v1\n")
     result = found("data")
-    assert len(result.owners.clients) == 2 and result.params["on_unreadable"] == "skip"
-    assert "left out (unreadable): 10; cannot read data/south/cat/0.jpg: a Git LFS pointer" in result.said
-    assert "warning: no file can be read in data/south\n" in result.said
+    assert len(result.owners.clients) == 2 and len(result.images.skipped) == 10
+    assert result.paths("unreadable") == expand("south/{c}/{i}.jpg") and "Git LFS" in result.said
+    assert result.paths("unreadable folders") == ["south"]
     with pytest.raises(DataError, match=r"none of 10 files .*cat/0.jpg: a Git LFS pointer"):
         found("data/south")
 
@@ -468,7 +460,8 @@ def test_the_usual_folders_are_read_as_they_are_whatever_their_names_suggest(own
 
 def test_many_long_numbers_above_the_classes_are_patients() -> None:
     photos("data/102{p:02}/{c}/{i}.png", p=range(21), c=[0, 1])
-    assert found("data").params["layout"] == ["{group}/{class}/*"]
+    images = found("data").images
+    assert images.groups == tuple(path.parts[-3] for path in images.paths)
 
 
 def test_real_images_with_the_extension_of_the_masks_are_kept() -> None:

@@ -1,7 +1,6 @@
 """Groups: `quorate init` takes those that words and DICOM name, and warns of pictures that are alike."""
 
 import re
-import shlex
 import shutil
 from pathlib import Path
 
@@ -12,8 +11,10 @@ from PIL import Image
 
 import quorate
 from quorate.orchestrator.cli.data import data
+from quorate.orchestrator.discovery.check.group_advice import SIGNS
 from quorate.schemas.errors import DataError, PluginError
 from quorate.schemas.experiment import Data
+from quorate.workers.data.findings import Finding
 from quorate.workers.data.owners import read_images
 from quorate.workers.data.reading.group_rules import NamePattern
 from tests.support.layouts import Found, found, photos, table
@@ -48,15 +49,19 @@ def _assert_grouped(result: Found, scenes: dict[Path, int]) -> None:
     pairs = {(scenes[path], group) for path, group in zip(result.images.paths, result.images.groups, strict=True)}
     assert len(pairs) == len(set(scenes.values())) == len(set(result.images.groups))
     assert {scenes[path] for path in result.files("test")}.isdisjoint(scenes[path] for path in result.files("train"))
-    assert f"in {len(pairs)} groups" in result.said and "groups from " in result.said and "warning" not in result.said
+    assert f"in {len(pairs)} groups" in result.said and "groups from " in result.said and not result.warnings
+
+
+def _alike(result: Found) -> Finding:
+    (kind,) = result.warnings & SIGNS.keys()
+    return result.finding(kind)
 
 
 def _as_advised(*words: str) -> Found:
     """The reading with the option that the warning about the first one names."""
     first = found(*words)
-    assert not first.images.groups and "no groups: each image counts as independent" in first.said
-    (option,) = re.findall(r"warning: .*\((--role \S+) keeps", first.said)
-    return found(*words, *shlex.split(option))
+    assert not first.images.groups
+    return first.following(_alike(first).kind)
 
 
 @pytest.mark.parametrize(
@@ -81,16 +86,15 @@ def test_the_advice_takes_persons_rather_than_their_videos_and_gives_up_a_split_
             parents=True, exist_ok=True
         )
         path.rename(folder / f"S{g // 4}_{path.name}")
-    assert re.search(
-        r"--role group=name:2 --role split= keeps \d+ of \d+ such pairs together, in 12", found("faces").said
-    )
+    images = _as_advised("faces").images
+    assert (len(set(images.groups)), images.parts) == (12, ())
 
 
 def test_the_advice_takes_an_id_rather_than_an_age_and_names_finer_groups() -> None:
     rows = [f"{path.name},{g // 5},x{g // 3},v{g}" for path, g in _scenes("{c}/{h}.png", 60).items()]
     table("data/about.csv", "file,age,animal_id,pose_id", *rows)
-    said = " ".join(found("data", "--role", "class=folder1", "--role", "group=").said.split())
-    assert re.search(r"group=animal_id keeps .* in 20 groups; so does the field pose_id, in 60 groups", said)
+    option = _alike(found("data", "--role", "class=folder1", "--role", "group=")).option
+    assert re.search(r"group=animal_id .* 20 groups.* pose_id.* 60 groups", option)
 
 
 def test_the_advice_names_a_group_that_is_much_larger_than_the_others() -> None:
@@ -109,12 +113,12 @@ def test_the_advice_says_that_it_would_replace_the_present_groups() -> None:
 
 def test_no_option_is_advised_if_none_keeps_alike_images_together() -> None:
     _scenes("{c}/{h}.png", 24)
-    assert "no field keeps most such pairs together" in found("data").said
+    assert not _alike(found("data")).option
 
 
 def test_bursts_with_running_numbers_are_warned_of_and_can_be_kept_together() -> None:
     scenes = _scenes("{c}/trap_{n:04}.png", 60)
-    assert re.search(r"warning: .*--role group=neighbours:", found("data").said)
+    assert "groups from blocks" in _as_advised("data").said
     _assert_grouped(found("data", "--role", "group=neighbours:3"), scenes)
 
 
@@ -122,7 +126,7 @@ def test_bursts_with_running_numbers_are_warned_of_and_can_be_kept_together() ->
 def test_a_repeated_part_of_the_names_is_no_group_if_the_pictures_differ(template: str) -> None:
     _scenes(template, 24, are_alike=False)
     result = found("data")
-    assert not result.images.groups and "warning" not in result.said
+    assert not result.images.groups and not result.warnings
 
 
 def test_names_that_say_patient_need_no_other_evidence() -> None:
@@ -143,20 +147,20 @@ def test_any_column_of_a_table_beside_the_images_is_a_candidate(source: str, hea
     table("data/about.csv", f"{header},shelf,origin", *rows)
     result = _as_advised(source, "--layout", "**/{class}/*")
     _assert_grouped(result, scenes)
-    assert result.params["groups"][0]["column"] == "origin"
+    assert result.words[-1] == "group=origin"
 
 
 def test_ids_that_are_all_different_raise_no_warning() -> None:
     photos("data/{c}{i}.png")
     table("data/labels.csv", "CaseID,image,label", "{c}{i},{c}{i}.png,{c}")
-    assert "warning" not in found("data").said
+    assert not found("data").warnings
 
 
 def test_videos_that_are_too_few_to_split_are_warned_of() -> None:
     for path, g in _scenes("{c}/v{g}_{i}.png", 6).items():
         Image.open(path).rotate(180).save(path.with_name(f"v{g}_1{path.stem[-1]}.png"))
     result = found("data")
-    assert not result.images.groups and "the accuracy will look better than it is" in result.said
+    assert not result.images.groups and _alike(result)
 
 
 @pytest.mark.slow
@@ -202,7 +206,7 @@ def test_a_wrong_rule_is_refused(rule: object, says: str) -> None:
 def test_studies_stand_in_for_patient_ids_that_say_nothing(patient: str) -> None:
     scans("data/{c}/{c}{p}{i}.dcm", i=range(2), PatientID=patient and "{c}" * ("{" in patient) + patient)
     result = found("data")
-    assert len(set(result.images.groups)) == 12 and "12 DICOM studies stay together" in result.said
+    assert len(set(result.images.groups)) == 12 and "DICOM" in result.kinds
 
 
 def test_one_id_of_two_issuers_means_two_patients() -> None:
@@ -212,7 +216,7 @@ def test_one_id_of_two_issuers_means_two_patients() -> None:
 
 def test_dicom_files_without_any_id_are_warned_of() -> None:
     scans("data/{c}/{c}{i}.dcm", PatientID="", StudyInstanceUID="")
-    assert "warning: DICOM files without a patient id or a study: 10" in found("data").said
+    assert "no patient ids" in found("data").warnings
 
 
 def test_patients_in_a_table_for_each_class_are_used_beside_the_names() -> None:
@@ -230,4 +234,4 @@ def test_icons_of_one_style_are_no_groups_against_their_split() -> None:
         for folder in Path("all").glob(f"*/*/{name}"):
             shutil.copytree(folder, "data" / folder.relative_to("all"))
     result = found("data")
-    assert len(result.images.classes) == 4 and not result.images.groups and "both sides" not in result.said
+    assert len(result.images.classes) == 4 and not result.images.groups and "tested groups" not in result.kinds

@@ -62,7 +62,7 @@ def _lines(template: str) -> str:
 def test_labels_in_other_forms_are_offered_and_read(file: str, text: str) -> None:
     photos("data/{name}", name=TRUTH)
     texts(f"data/{file}", text)
-    assert _labels(answers("which field has the classes")[0]) == TRUTH
+    assert _labels(answers()[0]) == TRUTH
 
 
 def test_a_table_of_patients_gives_each_of_their_images_its_roles() -> None:
@@ -71,7 +71,9 @@ def test_a_table_of_patients_gives_each_of_their_images_its_roles() -> None:
     result = _with("--role class=grade --role owner=clinic --role group=folder1")
     assert _labels(result) == {f"patient_0{p}/{i}.png": PETS[p % 2] for p in range(1, 7) for i in "ab"}
     assert {path.parent.name[-1] for path in result.owners.clients["c1"].images.paths} == set("456")
-    assert "in p.csv, who is folder1" in result.said and "left out (no class): 2, such as patient_07/" in result.said
+    assert "in p.csv, who is folder1" in result.said and result.paths("no class") == expand(
+        "patient_07/{i}.png", i="ab"
+    )
     labelled = read_labelled(Path("e.yaml"), Choices(), Path("cache"))
     assert _texts("age", labelled) == [f"{path.parent.name[-1]}0" for path in labelled.images.paths]
 
@@ -101,9 +103,7 @@ def test_a_split_beside_the_table_of_labels_is_offered(ending: str, header: str,
     table("data/all.csv", "file,label", "{c}{i}.png,my {c}")
     table(f"data/train.{ending}", header, row, i=range(4))
     table(f"data/test.{ending}", header, row, i=[4])
-    option = f"--role 'split={{split}}.{ending}'"
-    assert f"the data give a split of 10 images; to keep it, add {option}" in found("data").said
-    result = _with(option)
+    result = found("data").following("unused split")
     assert (result.images.classes, _tested(result)) == (("my cat", "my dog"), {"cat4", "dog4"})
 
 
@@ -122,7 +122,7 @@ def test_an_image_in_two_lists_is_not_trained_on() -> None:
     table("data/train.txt", "", "{c}/{c}{i}.png")
     table("data/test.txt", "", "{c}/{c}4.png", "bird/cat0.png")
     result = _with("--role split={split}.txt")
-    assert _tested(result) == {"cat4", "dog4"} and "and so not trained on: 2" in result.said
+    assert _tested(result) == {"cat4", "dog4"} and len(result.paths("several parts")) == 2
 
 
 @pytest.mark.parametrize("role", ["test=folder1=*Probe", "train=folder1=catA,dogA", "test=held.txt", "test=fold=2"])
@@ -153,8 +153,8 @@ def test_marks_in_columns_and_characters_of_names_are_fields() -> None:
 def test_owners_that_only_repeat_the_chosen_classes_are_dropped() -> None:
     for number, pet in enumerate(PETS):
         photos(f"data/{number}/{{p}}/{pet}-{{i}}.png")
-    assert "simulated" not in found("data").said and "simulated" in _with("--role class=name:1").said
-    assert "simulated" in _with("--role class=0/name:2").said  # a single one is left
+    assert not found("data").has_simulated_owners and _with("--role class=name:1").has_simulated_owners
+    assert _with("--role class=0/name:2").has_simulated_owners  # a single one is left
 
 
 def test_the_list_of_folders_shows_what_is_not_read() -> None:
@@ -175,7 +175,7 @@ def test_a_name_without_its_number_is_listed_and_rows_of_measurements_are_not() 
 def test_a_column_of_words_beside_columns_with_0_and_1_is_offered() -> None:
     photos("data/{name}", name=TRUTH)
     table("data/l.csv", "file,kind,dark,wet", *(f"{k},{TRUTH[k]},{n % 2},{n // 6}" for n, k in enumerate(TRUTH)))
-    assert "if another has the classes, add --role class=kind (cat, dog)" in found("data").said
+    assert _labels(found("data").following("other classes")) == TRUTH
 
 
 @pytest.mark.parametrize(
@@ -230,7 +230,7 @@ def test_all_tables_of_a_split_decide_on_the_classes_and_on_several_labels(optio
     table("data/train/_classes.csv", "filename,ant,cat,dog", "a{i}.png,1,1,0", "b{i}.png,0,0,1")
     result = _with(options)
     assert (result.images.class_counts().tolist(), len(result.files("test"))) == ([5, 10, 10], 10)
-    assert "has no column ant" in result.said
+    assert "lacking labels" in result.kinds
 
 
 def test_several_labels_in_one_table_of_a_split_count_for_all() -> None:
@@ -245,7 +245,7 @@ def test_an_image_in_the_tables_of_two_parts_is_not_trained_on() -> None:
     table("data/train.csv", "file,label", "{c}/{i}.png,{c}")
     table("data/val.csv", "file,label", "{c}/4.png,{c}")
     result = found("data")
-    assert (len(result.images), _tested(result)) == (10, {"4"}) and "not trained on: 2" in result.said
+    assert (len(result.images), _tested(result)) == (10, {"4"}) and len(result.paths("several parts")) == 2
 
 
 def test_a_rare_value_of_a_field_is_shown() -> None:
@@ -291,7 +291,7 @@ def test_tables_that_were_taken_for_owners_can_be_the_split() -> None:
     for name in ("treino", "teste"):
         table(f"data/{name}.csv", "file,label", "{a}.png,cat", "{b}.png,dog", a=[1, 2, 3], b=[4, 5, 6])
     result = _with("--role test=folder1=teste")
-    assert "simulated" in result.said and [path.parent.name for path in result.files("test")] == ["teste"] * 6
+    assert result.has_simulated_owners and [path.parent.name for path in result.files("test")] == ["teste"] * 6
 
 
 def test_an_empty_line_does_not_shift_labels_that_count_by_their_order() -> None:
@@ -329,7 +329,7 @@ def test_lists_may_begin_with_a_remark_and_ambiguous_rows_are_warned_of() -> Non
     table("data/train.txt", "", "{c}/{i}.png", i=range(3))
     table("data/test.txt", "# held", "{c}/3.png", "4.png")
     result = _with("--role split={split}.txt")
-    assert _tested(result) == {"3"} and "may mean several images and are not used, such as 4.png" in result.said
+    assert _tested(result) == {"3"} and "ambiguous rows" in result.warnings
 
 
 def test_folders_of_groups_count_as_they_are_spelled() -> None:
@@ -348,9 +348,8 @@ def test_a_large_file_is_joined_only_if_it_is_named() -> None:
 def test_test_images_with_their_classes_in_their_names_are_offered_and_have_their_own_fields() -> None:
     photos("data/train/{c}/{p}_{i}.png", i=range(3))
     photos("data/test/{c}_{p}_{i}.png", p=[6, 7], i=range(3))
-    option = "--role class=folder2 --role class=name:1 --role split=folder1"
-    assert f"12 unread images; to read them, add {option}" in found("data").said
-    result = _with(f"{option} --role group=train/name:1 --role group=test/name:2")
+    words = found("data").following("unread part").words
+    result = found(*words, "--role", "group=train/name:1", "--role", "group=test/name:2")
     assert (result.images.class_counts().tolist(), set(result.images.groups)) == ([24, 24], set("1234567"))
     assert f"val ({len(result.files('val'))}), test (12)" in result.said
 
@@ -358,7 +357,7 @@ def test_test_images_with_their_classes_in_their_names_are_offered_and_have_thei
 def test_a_folder_test_beside_the_classes_is_warned_of() -> None:
     photos("data/set/{c}/{p}{i}.png")
     photos("data/set/test/{c}/{i}.png")
-    assert "are trained on too; exclude it, or test on them with --role test=folder2=test" in found("data").said
+    assert [path.parts[-3] for path in found("data").following("test folder").files("test")] == ["test"] * 10
 
 
 def test_a_class_in_the_name_of_a_table_does_not_limit_it() -> None:
@@ -402,9 +401,7 @@ def test_a_fold_is_offered_with_its_test_table_and_unlabelled_images_stay_no_dou
     photos("data/unlabeled/{p}{i}.png")
     for name, numbers in {"fold0_train": range(3), "fold0_val": [3], "test": [4]}.items():
         table(f"data/{name}.txt", "", "{c}{i}.png", i=numbers)
-    option = "--role 'split=fold0_{split}.txt' --role split=test.txt"
-    assert f"a split of 10 images; to keep it, add {option}" in found("data").said
-    assert _tested(_with(option)) == {"cat4", "dog4"}
+    assert _tested(found("data").following("unused split")) == {"cat4", "dog4"}
 
 
 def test_a_download_with_only_a_folder_test_is_split_as_usual() -> None:
@@ -432,20 +429,20 @@ def test_a_table_with_the_name_of_an_owner_labels_no_other() -> None:
     table("data/berlin.csv", "id,grade", *(f"P{p},{PETS[p % 2]}" for p in range(1, 7)))
     result = _with("--role class=grade")
     assert set(_labels(result)) == set(expand("Berlin/P{p}/{i}.png", i="ab"))
-    assert "6 of its rows fit several folders, but count only for the one" in result.said
+    assert "rows for one folder" in result.warnings
 
 
 def test_owners_with_the_same_names_of_files_are_warned_of_unless_these_only_count() -> None:
     photos("data/{o}/{c}/{c}{p}_{i}.png", (8, 8), i=range(4))
-    assert "several owners have files with the same names" in found("data").said
+    assert len(set(found("data").following("same names").images.groups)) == 48
     photos("plain/{o}/{c}/{c}{p}{i}.png", (8, 8), i=range(4))
-    assert "the same names" not in found("plain").said
+    assert "same names" not in found("plain").kinds
 
 
 def test_images_that_a_table_of_exact_paths_lacks_are_counted() -> None:
     photos("data/img/{name}", name=[*TRUTH, "new.png"])
     texts("data/l.csv", "path,label\n" + _lines("img/{name},{pet}"))
-    assert "left out (not in the table): img/new.png" in found("data").said
+    assert found("data").paths("not in the table") == ["img/new.png"]
 
 
 def test_a_table_in_the_folder_of_each_owner_means_only_that_owner() -> None:

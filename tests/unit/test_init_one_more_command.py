@@ -17,7 +17,7 @@ from quorate.orchestrator.discovery.reading import Choices
 from quorate.orchestrator.use.labelled.source import read_labelled
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.workers.data.reading.image_index import ImageIndex
-from tests.support.layouts import Found, found, photos, table, texts
+from tests.support.layouts import Found, answers, found, photos, table, texts
 
 
 @pytest.fixture(autouse=True)
@@ -61,7 +61,7 @@ def test_a_question_shows_what_its_first_answer_would_read() -> None:
 def test_a_doubtful_reading_has_a_page() -> None:
     photos("data/{c}_{s}/{i}.png")
     _, page = _stopped()
-    assert "may be one class in several parts" in page and "<figcaption>cat_train" in page
+    assert "--rename cat_train=cat" in page and "<figcaption>cat_train" in page
 
 
 def test_without_any_reading_the_page_has_pictures_of_the_fields() -> None:
@@ -123,7 +123,7 @@ def test_a_class_with_a_star_is_no_pattern_and_a_pattern_must_fit() -> None:
     photos("data/{i}{n}.png", n=range(3))
     table("data/t.csv", "path,label", "{i}0.png,A*", "{i}1.png,A", "{i}2.png,B")
     assert _counts(_with("--rename A*=top")) == {"top": 5, "A": 5, "B": 5}
-    assert "warning: no class fits the pattern 'C*'" in _with("--rename C*=low").said
+    assert "unused pattern" in _with("--rename C*=low").warnings
     with pytest.raises(ConfigError, match="'B' is one of the new names, and also fits"):
         _with("--rename *A=B --rename B*=C")
 
@@ -137,16 +137,17 @@ def test_evaluate_renames_by_patterns_too() -> None:
 
 def test_copies_across_the_split_and_in_two_classes_are_counted(monkeypatch: pytest.MonkeyPatch) -> None:
     photos("data/{s}/{c}/{i}.bmp")
-    assert "a copy of" not in _with().said
+    assert not _with().warnings
     shutil.copy("data/train/cat/0.bmp", "data/test/cat/a.bmp")
     shutil.copy("data/train/cat/1.bmp", "data/test/cat/b.bmp")
     shutil.copy("data/train/cat/2.bmp", "data/train/dog/c.bmp")
     Path("data/test/cat/d.bmp").write_bytes(Path("data/train/cat/3.bmp").read_bytes()[:-3] + b"new")
-    said = _with().said
-    assert "trained on and tested on: 2 images, such as test/cat/a.bmp, a copy of train/cat/0.bmp" in said
-    assert "in two classes: 1 picture, such as train/cat/2.bmp, a copy of train/dog/c.bmp" in said
+    result = _with()
+    assert result.paths("tested copies") == ["test/cat/a.bmp", "test/cat/b.bmp"]
+    assert "tested copies" not in result.following("tested copies").kinds
+    assert result.paths("two classes") == ["train/cat/2.bmp", "train/dog/c.bmp"]
     monkeypatch.setattr("quorate.orchestrator.discovery.twins.MOST_READ", 7000)  # two files
-    assert "tested on: at least 1 image," in _with().said
+    assert "at least 1 " in _with().finding("tested copies").text
 
 
 def test_a_second_copy_stays_out_when_the_classes_are_chosen() -> None:
@@ -160,16 +161,15 @@ def test_a_second_copy_stays_out_when_the_classes_are_chosen() -> None:
 
 def test_owners_with_the_same_uneven_counts_may_be_copies() -> None:
     photos("data/{o}/{c}/{i}.png", i=range(20))
-    assert "same number of images" not in _with().said
+    assert not _with().warnings
     photos("data/{o}/cat/x{i}.png")
-    assert "the owners berlin and paris have the same number of images in each class" in _with().said
+    assert _with().warnings == {"same counts"}
 
 
 def test_parts_with_longer_names_are_no_classes() -> None:
     photos("data/train_34x94/{c}-{i}.png")
     photos("data/test/test-{i}.png")
-    said, _ = _stopped()
-    assert "the class 'test' may be a part of a split" in said
+    assert "part as class" in answers()[0].warnings
 
 
 def test_a_pattern_spares_the_new_names_and_missing_values() -> None:
@@ -183,9 +183,9 @@ def test_a_table_that_fits_two_folders_says_so_before_it_is_chosen() -> None:
     photos("data/{folder}/x{i}.png", folder=("large", "small"), i=range(12))
     photos("data/new/y{i}.png", i=range(24))
     texts("data/t.csv", "file,kind\n" + "".join(f"x{i}.png,{'ab'[i % 2]}\n" for i in range(12)))
-    said = _with().said
-    assert "a table may have them; if so, add --role class=kind" in said
-    assert "its rows fit two folders, so also add --layout 'large/*' or --layout 'small/*'" in said
+    result = _with()
+    assert "--role class=kind" in result.finding("other classes").option
+    assert "--layout 'large/*' or --layout 'small/*'" in result.said
     assert _counts(_with("--role class=kind --layout large/*")) == {"a": 6, "b": 6}
 
 
@@ -193,7 +193,7 @@ def test_a_row_that_labels_a_namesake_outside_its_folder_warns() -> None:
     photos("data/berlin/p{p}/x{i}.png", p=range(1, 7))
     photos("data/paris/p{p}/y{i}.png", p=(1, 7, 8))
     texts("data/berlin/t.csv", "patient,grade\n" + "".join(f"p{p},{'ab'[p % 2]}\n" for p in range(1, 8)))
-    assert "in its own folder and in another, and count for both, such as p1" in _with("--role class=grade").said
+    assert "rows for two folders" in _with("--role class=grade").warnings
 
 
 def test_advice_names_options_instead_of_keys() -> None:
@@ -218,8 +218,7 @@ def test_the_columns_of_all_owners_are_offered_together() -> None:
     photos("data/{o}/{o}{n}{i}.png", n="ab")
     table("data/berlin/t.csv", "file,brick,wood", "berlina{i}.png,1,0", "berlinb{i}.png,0,1")
     table("data/paris/t.csv", "file,metal,brick", "parisa{i}.png,1,0", "parisb{i}.png,0,1")
-    assert "--role class=brick+wood+metal" in _with().said
-    assert _counts(_with("--role class=brick+wood+metal")) == {"brick": 10, "wood": 5, "metal": 5}
+    assert _counts(_with().following("other classes")) == {"brick": 10, "wood": 5, "metal": 5}
     assert _counts(_with("--role class=metal")) == {"0": 5, "1": 5}
     assert Counter(_with("--role class=wood+metal").images.texts) == {(): 10, ("wood",): 5, ("metal",): 5}
 
@@ -231,14 +230,14 @@ def test_pieces_of_random_ids_are_no_fields() -> None:
 
 def test_an_owner_that_is_named_like_a_test_is_offered_as_one() -> None:
     photos("data/{o}/{c}/{i}.png", o=("cells", "test_second_lab"))
-    assert "test on them with --role test=folder1=test_second_lab" in _with().said
+    assert {path.parts[-3] for path in _with().following("test folder").files("test")} == {"test_second_lab"}
 
 
 def test_owners_are_not_dropped_in_silence() -> None:
     photos("data/{o}/train/{c}/{i}.png", i=range(10))
     photos("data/{o}/test/{c}_{i}.png")
     options = "--role class=folder3 --role class=name:1 --role split=folder2"
-    assert "are dropped, because it misses some images (to keep them, add --role owner=FIELD)" in _with(options).said
+    assert _with(options).finding("lost role").role == "owner"
     assert Counter(_with(f"{options} --role owner=folder1").images.clients) == {"berlin": 30, "paris": 30}
 
 
@@ -253,8 +252,7 @@ def test_a_table_without_a_role_no_longer_limits_the_images() -> None:
     photos("data/{c}/{s}{i}.png", i=range(12))
     table("data/t.csv", "path,label,split", "{c}/{s}{i}.png,{c},{s}", i=range(12))
     kept = _with("--role class=folder1")
-    assert len(kept.images) == 48 and "--role split= reads them, but drops the table's split" in kept.said
-    assert len(_with("--role class=folder1 --role split=").images) == 52
+    assert (len(kept.images), len(kept.following("no row").images)) == (48, 52)
 
 
 def test_the_name_of_an_original_is_a_field_behind_any_prefix() -> None:
@@ -267,7 +265,7 @@ def test_a_few_mirrored_copies_across_the_split_are_pointed_out() -> None:
     photos("data/{s}/{c}/{s}{i}.png")
     for i in range(3):
         ImageOps.mirror(Image.open(f"data/train/cat/train{i}.png")).save(f"data/test/cat/x{i}.png")
-    assert "3 of the closest pairs on the page have the same shapes" in _with().said
+    assert "same shapes" in _with().warnings
 
 
 def test_a_chosen_class_at_another_depth_is_read_but_illustrations_are_not() -> None:
@@ -281,34 +279,31 @@ def test_a_chosen_class_at_another_depth_is_read_but_illustrations_are_not() -> 
 def test_a_chosen_class_outside_the_split_is_named() -> None:
     photos("data/{s}/{c}/{i}.png")
     photos("data/bird/{i}.png")
-    assert "no image is read for bird (if these are classes too, add --layout" in _with("--role class=folder-1").said
-    assert _counts(_with("--role class=folder-1 --layout **/*"))["bird"] == 5
+    assert _counts(_with("--role class=folder-1").following("lost classes"))["bird"] == 5
 
 
 def test_the_only_folder_beside_train_is_offered_as_the_test() -> None:
     photos("data/{s}/{c}/{i}.png", s=("train", "validate"))
-    assert "test on them with --role test=folder1=validate" in _with().said
+    assert {path.parts[-3] for path in _with().following("test folder").files("test")} == {"validate"}
 
 
 def test_folders_that_are_added_for_a_chosen_class_are_warned_of() -> None:
     photos("data/kind{c}/images/{i}.png", c="abcdefghijklmnopqrstuvwxyz", i=range(6))
     photos("data/docs/v1/img/{i}.png")
-    assert "warning: the images docs/v1/img/* lie at another depth" in _with("--role class=folder1").said
+    assert "other depth" in _with("--role class=folder1").warnings
     assert "docs" not in _counts(_with("--role class=folder1 --exclude docs"))
 
 
 def test_a_rare_class_that_is_not_read_is_warned_of_and_the_cure_keeps_the_owners() -> None:
     photos("data/{o}/{s}/{c}/{i}.png", i=range(20))
     photos("data/berlin/bird/{i}.png")
-    said = _with("--role class=folder-1").said
-    (cure,) = re.findall(r"no image is read for bird .* add (.*), and name the split with --role", said)
-    result = _with(f"--role class=folder-1 {cure}")
+    result = _with("--role class=folder-1").following("lost classes")
     assert _counts(result)["bird"] == 5 and set(result.owners.clients) == {"berlin", "paris"}
 
 
 def test_no_test_is_advised_on_a_further_folder_for_training() -> None:
     photos("data/{s}/{c}/{i}.png", s=["train", "train_aug"], i=range(20))
-    assert "--role test=" not in _with("--role class=folder2").said
+    assert "test folder" not in _with("--role class=folder2").kinds
 
 
 def test_an_exact_name_is_an_exception_from_a_pattern() -> None:

@@ -9,6 +9,8 @@ from click.testing import CliRunner
 import quorate
 from quorate.orchestrator.cli.init import init
 from quorate.schemas.errors import ConfigError, DataError
+from quorate.workers.data.owners import read_images
+from quorate.workers.execution.site import read_site
 from tests.support.layouts import Found, answers, expand, found, photos, roles_shown, run_init, table
 
 PETS, CITIES = ("cat", "dog"), ("berlin", "paris")
@@ -78,11 +80,12 @@ def test_the_output_says_where_each_role_came_from(everything: set[tuple[str, ..
 def test_a_role_that_is_not_named_stays_and_an_empty_one_is_gone() -> None:
     photos("data/{s}/{o}/{c}/patient{c}{p}/{i}.png", i=range(2))
     pets, cities = _with("--role class=folder3"), _with("--role class=folder2")
-    assert (pets.images.classes, pets.params["layout"]) == (PETS, ["{split}/{owner}/*/{group}/*"])
-    assert (cities.images.classes, cities.params["layout"]) == (CITIES, ["{split}/*/*/{group}/*"])
+    assert (pets.images.classes, set(pets.images.clients)) == (PETS, set(CITIES))
+    assert (cities.images.classes, cities.images.clients) == (CITIES, ())
+    assert {(len(set(own.images.groups)), own.images.parts.count("test")) for own in (pets, cities)} == {(12, 48)}
     result = _with("--role owner= --role split= --role group=")
     assert not (result.images.clients or result.images.parts or result.images.groups)
-    assert "simulated" in result.said and "no split is given" in result.said and "no groups" in result.said
+    assert result.has_simulated_owners and "no split is given" in result.said and "no groups" in result.said
 
 
 def test_words_are_listed_although_they_only_repeat_numbered_folders() -> None:
@@ -93,7 +96,7 @@ def test_words_are_listed_although_they_only_repeat_numbered_folders() -> None:
 
 def test_letters_before_a_number_are_offered_as_the_classes() -> None:
     photos("data/Dataset/{c}10{p}{i}-{i}r.jpg", c=["P", "NP"])
-    assert [answer.images.classes for answer in answers("which field has the classes")] == [("NP", "P")] * 2
+    assert [answer.images.classes for answer in answers()] == [("NP", "P")] * 2
 
 
 def test_tables_with_labels_beside_folders_are_warned_of_and_one_command_takes_them() -> None:
@@ -103,10 +106,10 @@ def test_tables_with_labels_beside_folders_are_warned_of_and_one_command_takes_t
         table(
             f"data/{kind}.csv", "Name,Swelling,Stage", *(f"{p[-6:]},{n // 2 % 2},{n % 3}" for n, p in enumerate(paths))
         )
-    assert "a table may have them; if so, add --role class=Swelling (0, 1) or" in found("data").said
+    assert found("data").following("other classes").images.classes == ("0", "1")
     result = _with("--role class=Swelling --role group=name:1")
     assert (result.images.class_counts().tolist(), len(set(result.images.groups))) == ([40, 40], 20)
-    assert "simulated" in result.said and roles_shown(result.said) == {"name:1": "group", "Swelling": "class"}
+    assert result.has_simulated_owners and roles_shown(result.said) == {"name:1": "group", "Swelling": "class"}
 
 
 def test_fields_can_be_joined_and_a_group_can_have_several() -> None:
@@ -146,7 +149,7 @@ def test_a_row_whose_path_lacks_a_chosen_field_is_left_out(role: str) -> None:
     rows = ("{o}/{o}_{s}_{a}.png,cat", "{o}/{o}_{s}_{b}.png,dog", "stray.png,cat")
     table("data/labels.csv", "file,label", *rows, a=[1, 2, 3], b=[4, 5, 6])
     result = _with(f"--role {role}")
-    assert len(result.images) == 24 and f"left out (no {role[:5]}): stray.png" in result.said
+    assert len(result.images) == 24 and result.paths(f"no {role[:5]}") == ["stray.png"]
 
 
 def test_classes_from_the_paths_keep_the_owners_and_the_split_of_a_table() -> None:
@@ -164,7 +167,7 @@ def test_a_layout_of_the_user_is_never_widened() -> None:
 
 def test_groups_that_tie_nothing_are_named_and_two_columns_can_give_groups() -> None:
     photos("data/a_{p}{i}_{p}{i}000.png")
-    assert "nearly no image has a neighbour" in _with("--role class=name:2 --role group=neighbours:5").said
+    assert "no neighbours" in _with("--role class=name:2 --role group=neighbours:5").warnings
     table("data/list.txt", "", "a_{p}{i}_{p}{i}000.png x{i} {p} y{p}")
     assert len(set(_with("--role class=column2 --role group=column3 --role group=column4").images.groups)) == 6
 
@@ -174,7 +177,7 @@ def test_a_site_has_clients_only_if_the_user_names_them() -> None:
     run_init("data", "--site", "--role", "class=name:1")
     assert "{domain}" in Path("site.yaml").read_text()
     run_init("data", "--site", "--force", "--role", "class=name:1", "--role", "owner=folder1")
-    assert '"owner": "folder1"' in Path("site.yaml").read_text()
+    assert set(read_images(read_site(Path("site.yaml")).data, Path("cache")).clients) == {"site_berlin", "site_paris"}
 
 
 @pytest.mark.parametrize(

@@ -6,6 +6,8 @@ from pathlib import Path
 
 import pytest
 
+from quorate.orchestrator.discovery import twins
+from quorate.orchestrator.discovery.show.new_experiment import propose
 from quorate.schemas.errors import DataError
 from quorate.workers.data.reading.join import Join
 from tests.support.layouts import found, photos, table
@@ -25,7 +27,7 @@ def test_an_original_wins_against_its_oversampled_copy(copy):
         shutil.copy(f"data/{copy}/cat/{i}.png", f"data/{copy}/cat/{i} - Copy.png")
     result = found("data")
     assert Counter(result.labels().values()) == {"cat": 20, "dog": 20}
-    assert "only original is read" in result.said and f"{copy} has 50 images, original has 40" in result.said
+    assert "one owner" in result.kinds and result.paths("excluded folders") == [copy]
 
 
 def test_a_table_in_a_second_copy_means_the_images_beside_it():
@@ -69,9 +71,9 @@ def test_only_a_few_tables_of_predictions_are_listed_but_all_can_be_chosen():
     photos("data/images/{c}/{c}{i}.png", i=range(20))
     for model in "abcde":
         table(f"data/{model}.csv", "file,prediction", "{c}{i}.png,{c}_" + model, i=range(20))
-    said = found("data").said
-    assert [model for model in "abcde" if f"\n  in {model}.csv" in said] == ["a", "b", "c"]
-    assert "data/e.csv" in said
+    result = found("data")
+    assert [model for model in "abcde" if f"\n  in {model}.csv" in result.said] == ["a", "b", "c"]
+    assert "e.csv" in result.paths("unused tables")
     assert found("data", "--role", "class=e.csv:prediction").images.classes == ("cat_e", "dog_e")
 
 
@@ -79,8 +81,8 @@ def test_only_a_few_tables_of_predictions_are_listed_but_all_can_be_chosen():
 def test_a_table_about_hardly_any_image_is_named_but_not_listed(rows, is_listed):
     photos("data/images/{c}/{c}{i}.png", i=range(50))
     table("data/notes.csv", "file,light", "{c}{i}.png,{c}light", i=range(rows))
-    said = found("data").said
-    assert "not used: data/notes.csv" in said and ("\n  in notes.csv" in said) == is_listed
+    result = found("data")
+    assert result.paths("unused tables") == ["notes.csv"] and ("\n  in notes.csv" in result.said) == is_listed
 
 
 @pytest.mark.parametrize("are_copies", [True, False])
@@ -93,5 +95,24 @@ def test_a_table_with_the_paths_of_other_pictures_gives_no_groups(are_copies):
     table("visits.csv", "path,patient", *(f"january/{{c}}/{i}.png,{{c}}{i // 3}" for i in range(30)))
     result = found("data")
     assert len(set(result.images.groups)) == 20 * are_copies
-    assert ("add --role group=../visits.csv:patient" in result.said) != are_copies
-    assert len(set(found("data", "--role", "group=../visits.csv:patient").images.groups)) == 20
+    assert ("other files" in result.warnings) != are_copies
+    chosen = found("data", "--role", "group=../visits.csv:patient") if are_copies else result.following("other files")
+    assert len(set(chosen.images.groups)) == 20
+
+
+def test_files_with_a_blank_middle_are_no_twins_and_many_twins_are_not_all_read(monkeypatch):
+    contents = [*(bytes([n // 2]) * 2000 for n in range(2, 202)), *(bytes([n]) + bytes(1999) for n in range(3))]
+    paths = [Path(f"{n}.bmp") for n in range(len(contents))]
+    for path, content in zip(paths, contents, strict=True):
+        path.write_bytes(content)
+    monkeypatch.setattr(twins, "MOST_READ", 100 * 2000)
+    same = twins.Twins(paths)
+    assert (same.sets, same.unknown) == ([[n, n + 1] for n in range(0, 200, 2)], 0)
+
+
+def test_a_proposal_has_findings_and_a_line_for_each():
+    photos("data/{c}/{i}.png")
+    shutil.copy("data/cat/0.png", "data/dog/copy.png")
+    proposal = propose(Path("data"), "data", "mine", Path("cache").absolute())
+    (finding,) = proposal.findings
+    assert finding.kind == "two classes" and finding.line() in proposal.found

@@ -62,8 +62,8 @@ def test_a_table_that_repeats_the_class_folders_is_only_mentioned() -> None:
     photos("data/{c}/{i}.jpg")
     table("data/labels.csv", "path,label", "cat/{i}.jpg,0", "dog/{i}.jpg,1")
     result = found("data")
-    assert result.images.classes == PETS and "tables that were not used: data/labels.csv" in result.said
-    assert "warning" not in result.said and found("data", "--role", "class=label").images.classes == ("0", "1")
+    assert result.images.classes == PETS and result.paths("unused tables") == ["labels.csv"]
+    assert not result.warnings and found("data", "--role", "class=label").images.classes == ("0", "1")
 
 
 def test_columns_for_patients_owners_and_the_split_are_used() -> None:
@@ -85,7 +85,7 @@ def test_folders_give_the_owners_and_patients_that_a_table_lacks() -> None:
     photos("data/site_rome/patient_7/unlisted.jpg")
     result = found("data", "--layout", "{owner}/{group}/*")
     assert (list(result.owners.clients), len(set(result.images.groups))) == (["site_berlin", "site_paris"], 12)
-    assert "left out (not in the table): site_rome/patient_7/unlisted.jpg" in result.said
+    assert result.paths("not in the table") == ["site_rome/patient_7/unlisted.jpg"]
 
 
 def test_a_table_for_each_owner_with_the_same_ids_and_other_column_names() -> None:
@@ -218,7 +218,7 @@ def test_the_labels_for_training_do_not_go_to_test_images_of_the_same_names(sour
     table("data/train.csv", "id,sex,target", "0{i},f,cat", "1{i},f,dog")
     table("data/test.csv", "id,sex", "0{i},f", "1{i},m")
     result = found(source)
-    assert result.labels() == expected and "left out (outside the layout): 10, such as test/00.jpg" in result.said
+    assert result.labels() == expected and result.paths("outside the layout") == expand("test/{n}{i}.jpg", n="01")
 
 
 def test_ids_that_fit_two_folders_equally_are_a_question_unless_the_files_are_the_same() -> None:
@@ -254,22 +254,22 @@ def test_the_patient_is_the_group_and_not_a_body_part() -> None:
     texts("data/{s}_list.txt", "10.jpg", s=["train_val", "test"])
     texts("data/test_loss.txt", "0.5")
     result = found("data")
-    assert result.params["columns"]["group"] == "patient_id"
-    assert "not used as a split: test_list.txt, train_val_list.txt" in result.said
+    assert result.images.groups == tuple(path.name[0] for path in result.images.paths)
+    assert result.paths("other lists") == ["test_list.txt", "train_val_list.txt"]
 
 
 @pytest.mark.parametrize(
-    ("header", "rows", "says"),
+    ("header", "rows", "kind"),
     [
-        ("file,category", ["{c}/{i}.jpg,kind{i}"], "a table may have them; if so, add --role class=category"),
-        ("file,label,split", ["{c}/{i}.jpg,{c},train", "cat/0.jpg,cat,test"], "warning: a table is not used"),
+        ("file,category", ["{c}/{i}.jpg,kind{i}"], "other classes"),
+        ("file,label,split", ["{c}/{i}.jpg,{c},train", "cat/0.jpg,cat,test"], "broken table"),
     ],
 )
-def test_class_folders_beat_a_doubtful_or_broken_table(header: str, rows: list[str], says: str) -> None:
+def test_class_folders_beat_a_doubtful_or_broken_table(header: str, rows: list[str], kind: str) -> None:
     photos("data/{c}/{i}.jpg")
     table("data/meta.csv", header, *rows)
     result = found("data")
-    assert (result.experiment.data.name, result.images.classes) == ("folder", PETS) and says in result.said
+    assert (result.experiment.data.name, result.images.classes) == ("folder", PETS) and kind in result.warnings
 
 
 @pytest.mark.parametrize("missing", [1, 60, 3000])
