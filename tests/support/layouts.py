@@ -8,16 +8,20 @@ from dataclasses import dataclass
 from itertools import product
 from pathlib import Path
 from string import Formatter
+from unittest.mock import patch
 
 import numpy as np
 import pytest
 from click.testing import CliRunner
 from PIL import Image
 
+from quorate.orchestrator.api import confirmation_page
 from quorate.orchestrator.cli.init import init
+from quorate.orchestrator.discovery.decision import DoubtfulReading
 from quorate.orchestrator.discovery.options import Question
 from quorate.orchestrator.experiment.loader import plan, read_experiment
 from quorate.schemas.experiment import Experiment
+from quorate.workers.data.findings import Finding
 from quorate.workers.data.images import Images
 from quorate.workers.data.owners import Owners, owners_of, read_images
 
@@ -73,6 +77,36 @@ class Found:
     experiment: Experiment
     images: Images
     owners: Owners
+    findings: list[Finding]
+    words: tuple[str, ...]
+
+    @property
+    def kinds(self) -> set[str]:
+        return {finding.kind for finding in self.findings}
+
+    @property
+    def warnings(self) -> set[str]:
+        """The kinds of the warnings."""
+        return {finding.kind for finding in self.findings if finding.level == "warning"}
+
+    @property
+    def has_simulated_owners(self) -> bool:
+        partition = self.experiment.data.partition
+        return partition is not None and partition.name == "dirichlet"
+
+    def finding(self, kind: str) -> Finding:
+        assert kind in self.kinds, self.kinds
+        return next(finding for finding in self.findings if finding.kind == kind)
+
+    def paths(self, kind: str) -> list[str]:
+        """The files of a finding, from the folder `data`."""
+        root = Path("data").absolute()
+        return [(root / path).relative_to(root).as_posix() for path in self.finding(kind).paths]
+
+    def following(self, kind: str) -> "Found":
+        """The result with the first options that a user could copy from the line of a finding."""
+        line = self.finding(kind).line(has_options=True)
+        return found(*self.words, *shlex.split(re.search(r"(--\w+ ('.*?'|[^ ,)]+) ?)+", line)[0]))
 
     @property
     def params(self) -> dict:
@@ -91,16 +125,20 @@ def run_init(*words: str) -> str:
 
 
 def found(*words: str) -> Found:
-    said = run_init(*words, "--to", "e.yaml", "--force", "--fields")
+    with patch.object(confirmation_page, "write_confirmation", wraps=confirmation_page.write_confirmation) as spy:
+        said = run_init(*words, "--to", "e.yaml", "--force", "--fields")
     experiment = plan(read_experiment(Path("e.yaml"))).experiment
     images = read_images(experiment.data, Path("cache").absolute())
-    return Found(said, experiment, images, owners_of(images, experiment.data, seed=0))
+    findings = spy.call_args.args[0].findings
+    return Found(said, experiment, images, owners_of(images, experiment.data, seed=0), findings, words)
 
 
-def answers(says: str, source: str = "data") -> list[Found]:
-    """What each answer to the question of `init` gives."""
-    with pytest.raises(Question, match=says) as asked:
+def answers(doubt: str | None = None, source: str = "data") -> list[Found]:
+    """What each answer to the question of `init` gives. doubt: its kind; None if there is no reading to doubt."""
+    with pytest.raises(Question) as asked:
         found(source)
+    doubts = asked.value.decision.trial.doubts if isinstance(asked.value, DoubtfulReading) else []
+    assert next((own.kind for own in doubts if own.is_grave), None) == doubt
     return [found(source, *shlex.split(str(option))) for option, _ in asked.value.answers]
 
 

@@ -39,6 +39,7 @@ from quorate.schemas.rounds import counts_for
 from quorate.schemas.validation_errors import shorten
 from quorate.workers.class_names import PUBLISHED
 from quorate.workers.data._opened_once import remembering_files
+from quorate.workers.data.findings import Finding
 from quorate.workers.data.images import Images, without_garbage_collection
 from quorate.workers.data.owners import Owners
 from quorate.workers.data.reading.recipe import Role
@@ -132,6 +133,11 @@ class Proposal:
     found: tuple[str, ...] = ()
     confirmation: Confirmation | None = None
 
+    @property
+    def findings(self) -> list[Finding]:
+        """The notes and the warnings among these lines."""
+        return self.confirmation.findings if self.confirmation else []
+
     def lines(self, *, fields: bool) -> tuple[str, ...]:
         """Return what to print. fields: list them even if nothing is in doubt."""
         return self.confirmation.with_fields if fields and self.confirmation else self.found
@@ -190,7 +196,7 @@ def _classes_or_patients(decision: Decision) -> DoubtfulReading:
     above = tuple(text.replace("{class}", "{group}").replace("{domain}", "{class}") for text in layout)
     names = listed(decision.trial.images.classes, 2)
     doubt = f"are {names} classes or patients? The names of classes leave the site"
-    return DoubtfulReading(decision, [doubt], [(Option(layout=above), "patients"), (Option(layout=layout), "classes")])
+    return DoubtfulReading(decision, doubt, [(Option(layout=above), "patients"), (Option(layout=layout), "classes")])
 
 
 def run_name(folder: Path) -> str:

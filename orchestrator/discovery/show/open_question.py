@@ -6,6 +6,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
+from quorate.orchestrator.discovery.check.unused_tables import table_findings
 from quorate.orchestrator.discovery.decision import DoubtfulReading, decide
 from quorate.orchestrator.discovery.options import Option, Question
 from quorate.orchestrator.discovery.propose.files import Files
@@ -15,6 +16,7 @@ from quorate.orchestrator.discovery.show.field_list import Row, folders_of, rows
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.workers.data._opened_once import remembering_files
 from quorate.workers.data.images import without_garbage_collection
+from quorate.workers.data.reading.recipe import Recipe
 
 
 @dataclass(frozen=True)
@@ -57,5 +59,6 @@ def open_question(
             return OpenQuestion(error, found.files, lines, rows_of(found.files), found, option)
     with suppress(DataError):
         files = Files(source, choices)
-        return OpenQuestion(error, files, folders_of(files), rows_of(files) if files.fields else ())
+        lines = [*map(str, table_findings(Recipe(), files)), *folders_of(files)]
+        return OpenQuestion(error, files, lines, rows_of(files) if files.fields else ())
     return None
