@@ -81,7 +81,7 @@ def test_one_slip_in_a_long_table_is_left_out_and_several_labels_are_announced()
     table("data/a.csv", "image,label", "{c}{i}.png,{c}", "cat0.png,dog", i=range(60))
     result = found("data")
     assert (result.images.objective, result.images.class_counts().tolist()) == ("single_label", [59, 60])
-    assert result.paths("its rows differ in the class") == ["cat0.png"]
+    assert result.paths("rows with different labels") == ["cat0.png"]
     table("data/a.csv", "image,label", "{c}{i}.png,{c}", "cat{p}.png,dog", i=range(60))
     several = found("data/a.csv")
     assert several.images.texts.count(PETS) == 6 and "several labels: 6" in several.said

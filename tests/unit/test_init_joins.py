@@ -53,7 +53,6 @@ def _lines(template: str) -> str:
         ("l.txt", _lines("{name}|{pet}")),
         ("l.txt", _lines("{pet}")),
         ("l.csv", "kind\n" + _lines("{pet}")),
-        ("l.csv", "scan,kind\n" + _lines("x{n}.dcm,{pet}")),
         ("l.csv", "Exported,2024\nid,kind,age\n" + _lines("{n},{pet},7")),
         ("l.csv", "Our pets;\n\nid;kind\n" + _lines("00{n};{pet}")),
     ],
@@ -63,6 +62,12 @@ def test_labels_in_other_forms_are_offered_and_read(file: str, text: str) -> Non
     photos("data/{name}", name=TRUTH)
     texts(f"data/{file}", text)
     assert _labels(answers()[0]) == TRUTH
+
+
+def test_rows_may_name_their_images_with_another_extension() -> None:
+    photos("data/{name}", name=TRUTH)
+    texts("data/l.csv", "scan,kind\n" + _lines("x{n}.dcm,{pet}"))
+    assert _labels(found("data")) == TRUTH
 
 
 def test_a_table_of_patients_gives_each_of_their_images_its_roles() -> None:
@@ -277,7 +282,7 @@ def test_a_sign_counts_and_a_value_can_be_left_out() -> None:
     photos("data/{k}{i}.png", k="abc")
     table("data/l.csv", "file,label", "a{i}.png,-1", "b{i}.png,1", "c{i}.png,N/A")
     result = _with("--role skip=label=N/A")
-    assert result.images.classes == ("-1", "1") and "left out (l.csv:label=N/A): 5" in result.said
+    assert result.images.classes == ("-1", "1") and result.paths("label=N/A") == expand("c{i}.png")
 
 
 def test_a_label_in_a_list_may_have_spaces() -> None:

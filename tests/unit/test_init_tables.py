@@ -262,7 +262,7 @@ def test_the_patient_is_the_group_and_not_a_body_part() -> None:
     ("header", "rows", "kind"),
     [
         ("file,category", ["{c}/{i}.jpg,kind{i}"], "other classes"),
-        ("file,label,split", ["{c}/{i}.jpg,{c},train", "cat/0.jpg,cat,test"], "broken table"),
+        ("file,label,split", ["{c}/{i}.jpg,{c},train", "cat/0.jpg,cat,train,7"], "broken table"),
     ],
 )
 def test_class_folders_beat_a_doubtful_or_broken_table(header: str, rows: list[str], kind: str) -> None:
@@ -289,3 +289,11 @@ def test_a_table_is_read_alike_if_its_first_images_are_missing(header: str, row:
     result = found("data/wings.csv")
     assert (result.images.class_counts().tolist(), len(result.images.skipped)) == ([20, 20], missing)
     assert (list(result.owners.clients) == ["north", "south"]) == bool(header) == result.params.get("header", True)
+
+
+def test_an_image_with_rows_for_two_parts_is_only_tested_on() -> None:
+    photos("data/{c}/{i}.jpg")
+    table("data/meta.csv", "file,label,split", "{c}/{i}.jpg,{c},train", "cat/0.jpg,cat,test")
+    result = found("data")
+    assert result.paths("several parts") == ["cat/0.jpg"]
+    assert result.files("test") == [Path("data/cat/0.jpg").absolute()]
