@@ -65,7 +65,7 @@ def test_any_field_can_have_any_role(everything: set[tuple[str, ...]], kinds: st
 
 def test_the_output_says_where_each_role_came_from(everything: set[tuple[str, ...]]) -> None:
     table("data/visits.csv", "day,weather", "1,rain")
-    result = _with("--role class=name:1 --role owner=ward --role group=folder3")
+    result = _with("--role class=name:1 --role owner=ward --role group=folder3", "data/about.csv")
     said, val = result.said.splitlines(), len(result.files("val"))
     assert said[1:5] == [
         "2 classes: cat (16), dog (16); from name:1",
@@ -74,7 +74,7 @@ def test_the_output_says_where_each_role_came_from(everything: set[tuple[str, ..
         f"split from the column 'use': train ({16 - val}), val ({val}), test (16); "
         "val is part of the 16 given for training",
     ]
-    assert "tables that were not used: data/visits.csv" in said
+    assert result.paths("unused tables") == ["visits.csv"]
 
 
 def test_a_role_that_is_not_named_stays_and_an_empty_one_is_gone() -> None:

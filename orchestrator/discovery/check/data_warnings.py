@@ -60,7 +60,7 @@ def missing_value_warning(kind: str, name: str) -> Finding:
 
 
 def _never_trained(owners: Owners) -> Iterator[Finding]:
-    """A warning if a class has test images, but no client trains on it."""
+    """Warn if a class has test images, but no client trains on it."""
     everyone = (owners.clients | owners.held_out).values()
     trained = {name for owner in everyone for name in _classes(owner, owner.parts.train)}
     tested = {name for owner in everyone for name in _classes(owner, owner.parts.tested)}

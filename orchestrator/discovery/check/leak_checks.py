@@ -60,7 +60,7 @@ def shared_groups(owners: Sequence[Owner]) -> Iterator[Finding]:
 
 
 def _missed_groups(owners: Sequence[Owner]) -> Iterator[Finding]:
-    """The groups that `quorate init` would preselect by the paths, for a file that was written without it."""
+    """Warn of groups that `quorate init` would preselect by the paths, for a file that was written without it."""
     own = [owner.images for owner in owners]
     images = Images(
         paths=[path.absolute() for images in own for path in images.paths],
