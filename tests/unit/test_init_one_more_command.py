@@ -317,3 +317,9 @@ def test_owners_in_another_script_are_shown_with_both_names(options: str) -> Non
     result = _with(options)
     for name, owner in result.owners.for_display(result.experiment.data).clients.items():
         assert f"{name} is {owner.images.paths[0].parts[-3]}" in result.said
+
+
+def test_without_any_reading_the_unused_tables_are_named() -> None:
+    photos("data/x_{p}_{i}.png")
+    table("data/patients.csv", "name,label", "smith,cat")
+    assert "data/patients.csv" in _stopped()[0]

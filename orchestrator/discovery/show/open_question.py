@@ -59,6 +59,6 @@ def open_question(
             return OpenQuestion(error, found.files, lines, rows_of(found.files), found, option)
     with suppress(DataError):
         files = Files(source, choices)
-        lines = [*map(str, table_findings(Recipe(), files)), *folders_of(files)]
+        lines = (*map(str, table_findings(Recipe(), files)), *folders_of(files))
         return OpenQuestion(error, files, lines, rows_of(files) if files.fields else ())
     return None
