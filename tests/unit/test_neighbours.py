@@ -8,13 +8,15 @@ import numpy as np
 import pytest
 from PIL import ExifTags, Image
 
+from quorate.orchestrator.discovery.check.unused_tables import table_findings
 from quorate.orchestrator.discovery.propose.files import Files
 from quorate.orchestrator.discovery.reading import Choices
-from quorate.orchestrator.discovery.show.origins import origins, unused_tables
+from quorate.orchestrator.discovery.show.origins import origins
 from quorate.schemas.errors import DataError, PluginError
 from quorate.schemas.experiment import Data
 from quorate.workers.data.images import NO_DOMAIN, Images
 from quorate.workers.data.owners import owners_of, read_images
+from quorate.workers.data.reading.data_params import recipe_of
 from quorate.workers.data.reading.group_rules import with_groups
 from quorate.workers.data.reading.neighbours import NeighbourRule, has_numbers, has_times
 from quorate.workers.datasets.folder import Folder
@@ -128,7 +130,7 @@ def test_the_bursts_of_a_camera_trap_stay_in_one_part(tmp_path: Path) -> None:
     parts = (owner.parts.train, owner.parts.val, owner.parts.test)
     assert [len({(int(owner.images.paths[i].stem[5:]) - 1) // 5 for i in part}) for part in parts] == [6, 2, 2]
     assert "10 groups from blocks of 5 running numbers" in origins(images, data)
-    assert not unused_tables(Files(tmp_path, Choices()), data)
+    assert not list(table_findings(recipe_of(data), Files(tmp_path, Choices())))
 
 
 def test_a_block_spans_the_folders_of_a_split(tmp_path: Path) -> None:

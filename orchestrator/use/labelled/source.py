@@ -14,18 +14,14 @@ from quorate.infra.file_status import is_dir
 from quorate.infra.formats.yaml_files import read_mapping
 from quorate.orchestrator.discovery.check.data_warnings import missing_value_warning
 from quorate.orchestrator.discovery.check.trial import Trial, read, read_with_groups
+from quorate.orchestrator.discovery.check.unused_tables import table_findings, unused_tables_nearby
 from quorate.orchestrator.discovery.decision import Decision, DoubtfulReading, confirming_option, decide
 from quorate.orchestrator.discovery.options import Question
 from quorate.orchestrator.discovery.propose.files import Files
 from quorate.orchestrator.discovery.propose.groups import with_named_groups
 from quorate.orchestrator.discovery.propose.search import _UNLABELLED, readings_of
 from quorate.orchestrator.discovery.reading import Choices, Reading
-from quorate.orchestrator.discovery.show.origins import (
-    origins,
-    other_files_warnings,
-    unused_tables,
-    unused_tables_nearby,
-)
+from quorate.orchestrator.discovery.show.origins import origins
 from quorate.orchestrator.discovery.twins import signature
 from quorate.orchestrator.use.labelled.true_labels import (
     check_truth,
@@ -137,8 +133,8 @@ def read_labelled(
     shown = (own for own in images.findings if own.level != "note" or own.kind == "repeated rows")
     findings = [own.line(has_options=not is_yaml) for own in sorted(shown, key=lambda own: own.level == "warning")]
     missing = sorted(possibly_missing(images, known))
-    gaps = [f"warning: {missing_value_warning('class', name)}" for name in missing]
-    unused = unused_tables_nearby(found.data) if is_yaml else []
+    gaps = [missing_value_warning("class", name).line() for name in missing]
+    unused = map(str, unused_tables_nearby(found.recipe)) if is_yaml else []
     return replace(
         found,
         images=with_copies(images, cache),
@@ -209,13 +205,13 @@ def _discovered(
     trial = decision.trial
     if _may_be_one_class(trial, known) and (single := _of_one_class(source, choices, known)):
         return single
-    contradictions = [*check_truth(decision, cache, known), *other_files_warnings(decision.files, trial.data)]
-    unused = unused_tables(decision.files, trial.data)
+    contradictions = list(check_truth(decision, cache, known))
+    unused = [own.line() for own in table_findings(trial.reading.recipe, decision.files)]
     trial = _for_objective(trial, choices, cache, known, objective)
     findings = [
         own.line(has_options=True) for own in trial.reading.findings if not objective or own.kind != "rare lists"
     ]
-    doubts = [f"warning: {doubt.text}" for doubt in trial.doubts if doubt.kind in MISREADINGS]
+    doubts = [doubt.line(has_options=True) for doubt in trial.doubts if doubt.kind in MISREADINGS]
     return Labelled(trial.images, trial.data, notes=(*unused, *findings, *doubts, *contradictions))
 
 
@@ -317,7 +313,7 @@ def _of_one_class(source: Path, choices: Choices, known: Sequence[str]) -> Label
     images = build_images(listed).with_findings(*left_out(files.masked, "masks"), *left_out(unlabelled, "no label"))
     images, data = _with_named_groups(with_patients(images), files)
     taken = f"all images are taken as {listed[0].label!r}, because a folder on their path has that name"
-    return Labelled(images, data, notes=(*unused_tables(files, data), taken))
+    return Labelled(images, data, notes=(*map(Finding.line, table_findings(recipe_of(data) or Recipe(), files)), taken))
 
 
 def _with_named_groups(images: Images, files: Files) -> tuple[Images, Data]:
