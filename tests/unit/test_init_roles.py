@@ -65,7 +65,7 @@ def test_any_field_can_have_any_role(everything: set[tuple[str, ...]], kinds: st
 
 def test_the_output_says_where_each_role_came_from(everything: set[tuple[str, ...]]) -> None:
     table("data/visits.csv", "day,weather", "1,rain")
-    result = _with("--role class=name:1 --role owner=ward --role group=folder3", "data/about.csv")
+    result = _with("--role class=name:1 --role owner=ward --role group=folder3")
     said, val = result.said.splitlines(), len(result.files("val"))
     assert said[1:5] == [
         "2 classes: cat (16), dog (16); from name:1",

@@ -9,7 +9,7 @@ from pathlib import Path
 from quorate.orchestrator.discovery.options import Option
 from quorate.orchestrator.discovery.propose.chosen_fields import Chosen, ChosenFields
 from quorate.orchestrator.discovery.propose.columns import Columns, are_flags, divide_alike
-from quorate.orchestrator.discovery.propose.fields import PathField
+from quorate.orchestrator.discovery.propose.fields import ColumnField, PathField
 from quorate.orchestrator.discovery.propose.files import Files
 from quorate.orchestrator.discovery.propose.folders import SMALL_SHARE, is_unlabelled_test, reading_of
 from quorate.orchestrator.discovery.propose.layout_roles import (
@@ -83,9 +83,18 @@ class Roles:
         if self._labels:
             reading = self._with_classes(reading)
         is_needed = family and (self._files.is_table or self._left_to(family)) and len(self._chosen.of("class")) < 2
-        if family and is_needed and not family.has_labels_with_spaces:
+        family = self._table_of_other_roles() or (family if is_needed else None)
+        if family and not family.has_labels_with_spaces:
             return self._with_fields(self._within_table(reading, family), self._chosen.all, family)
         return self._with_fields(reading, self._chosen.all, None)
+
+    def _table_of_other_roles(self) -> Family | None:
+        """The table of a chosen owner, domain or split. As the main table, it gives its other roles too."""
+        for role in ("owner", "split", "domain"):
+            match self._chosen.of(role):
+                case [Chosen(fields=[ColumnField(family=Family() as family, is_filled=True)])]:
+                    return family
+        return None
 
     @cached_property
     def _labels(self) -> dict[str, str]:
@@ -115,12 +124,13 @@ class Roles:
     def _within_table(self, reading: Reading, family: Family) -> Reading:
         """A reading of folders, limited to the rows of a table that gives other roles than the class."""
         of_table = self._table_reading(family)
-        if of_table.images < reading.classes.total() and not (self._files.is_table or self._files.choices.columns):
+        is_chosen = self._files.is_table or self._files.choices.columns or self._table_of_other_roles()
+        if of_table.images < reading.classes.total() and not is_chosen:
             roles = self._left_to(family)
             fix = f"{Option(roles=dict.fromkeys(roles, ()))} reads them, but drops the table's {' and '.join(roles)}"
             warning = Finding("no row", "some images have a class but no row, and are left out", fix, role="class")
             reading = reading.with_findings(warning)
-        recipe = replace(of_table.recipe, root=reading.recipe.root, layout=reading.layout)
+        recipe = replace(of_table.recipe.with_role("class"), root=reading.recipe.root, layout=reading.layout)
         return replace(reading, recipe=recipe, are_domains_owners=of_table.are_domains_owners)
 
     def _table_reading(self, family: Family) -> Reading:
