@@ -85,6 +85,7 @@ RENAMED = {
     "orchestrator.timed": {"Timed": "TimerQueue"},
     "orchestrator.view": {"ALIKE": "SHOWN_REPEATS", "View": "ProgressDisplay"},
     "orchestrator.vigil": {"ASTRAY": "LOST_AFTER"},
+    "quorate.orchestrator.api.discovery.summary": {"MOST_NAMES": "orchestrator.formatting.MOST_NAMES"},
     "quorate.workers.data.images": {"read_folder": "workers.data.reading.loader.read_folder"},
     "schemas.comparison": {"Compared": "ComparedRun", "Alike": "SeedGroup"},
     "schemas.complaints": {

@@ -44,15 +44,14 @@ IN_OTHER_FOLDERS = (
         "quorate.orchestrator.api.discovery",
         "orchestrator.discovery",
         "_decision _doubts _groups _options _pictures _trial columns folders "
-        "given_table huggingface icons levels masks reading search sheets split_lists summary table_rows tables",
+        "given_table huggingface icons levels masks search sheets split_lists summary table_rows tables",
     ),
     ("quorate.orchestrator.cli", "orchestrator.api", "findings launcher run_names signals starting_message"),
     (
         "quorate.orchestrator.discovery",
         "orchestrator.discovery.propose",
-        "chosen_fields column_fields columns fields files folders given_table groups huggingface join_search "
-        "joined_fields layout_roles levels listed_columns masks other_files renames roles search sheets side_tables "
-        "split_lists table_patterns table_rows tables",
+        "chosen_fields column_fields fields files groups join_search joined_fields layout_roles levels listed_columns "
+        "masks other_files renames roles sheets table_patterns table_rows",
     ),
     (
         "quorate.orchestrator.discovery",
@@ -62,14 +61,12 @@ IN_OTHER_FOLDERS = (
     (
         "quorate.orchestrator.discovery",
         "orchestrator.discovery.show",
-        "confirmation field_list folder_list joint_experiment new_experiment open_question origins summary",
+        "confirmation field_list folder_list joint_experiment new_experiment open_question origins",
     ),
     (
         "quorate.workers.data",
         "workers.data.reading",
-        "_dicom_files _group_rules field_roles field_values file_tree image_folders image_index image_tables "
-        "image_texts joined_tables layouts name_parts name_words neighbours other_sources part_names path_fields "
-        "path_patterns patients table_columns table_paths table_scope unused_rows",
+        "_dicom_files name_parts name_words neighbours other_sources part_names path_fields patients table_scope",
     ),
     ("quorate.orchestrator.discovery", "orchestrator.use.labelled", "run_choices trained_reading true_labels"),
     ("quorate.orchestrator.export", "orchestrator.use", "_backbone_copy _open_model client_model"),
@@ -167,18 +164,44 @@ MOVED = {
     "quorate.orchestrator.api.discovery._cures": "orchestrator.discovery.decision",
     "quorate.orchestrator.api.discovery._group_candidates": "orchestrator.discovery.side_tables",
     "quorate.orchestrator.api.discovery._numbering": "orchestrator.discovery.doubts",
-    "quorate.orchestrator.discovery.cures": "orchestrator.discovery.decision",
-    "quorate.orchestrator.discovery.group_candidates": "orchestrator.discovery.side_tables",
-    "quorate.orchestrator.discovery.labelled": "orchestrator.use.labelled.source",
-    "quorate.orchestrator.use.labelled_for_model": "orchestrator.use.labelled.for_model",
-    "quorate.orchestrator.discovery.numbering": "orchestrator.discovery.doubts",
+    "quorate.orchestrator.api.discovery.reading": "compat.discovery orchestrator.discovery.reading",
     "quorate.orchestrator.cli.runner": "orchestrator.api.launcher",
+    "quorate.orchestrator.discovery.columns": "compat.discovery orchestrator.discovery.propose.columns",
+    "quorate.orchestrator.discovery.cures": "orchestrator.discovery.decision",
+    "quorate.orchestrator.discovery.folders": "compat.discovery orchestrator.discovery.propose.folders",
+    "quorate.orchestrator.discovery.given_table": "compat.discovery orchestrator.discovery.propose.given_table",
+    "quorate.orchestrator.discovery.group_candidates": "orchestrator.discovery.side_tables",
+    "quorate.orchestrator.discovery.huggingface": "compat.discovery orchestrator.discovery.propose.huggingface",
+    "quorate.orchestrator.discovery.labelled": "orchestrator.use.labelled.source",
+    "quorate.orchestrator.discovery.numbering": "orchestrator.discovery.doubts",
+    "quorate.orchestrator.discovery.search": "compat.discovery orchestrator.discovery.propose.search",
+    "quorate.orchestrator.discovery.side_tables": "orchestrator.discovery.propose.column_fields "
+    "orchestrator.discovery.propose.sheets",
+    "quorate.orchestrator.discovery.split_lists": "compat.discovery orchestrator.discovery.propose.split_lists",
+    "quorate.orchestrator.discovery.summary": "compat.summary orchestrator.discovery.show.summary",
+    "quorate.orchestrator.discovery.tables": "compat.discovery orchestrator.discovery.propose.tables",
     "quorate.orchestrator.engine.tasks": "orchestrator.engine.task_state",
     "quorate.orchestrator.experiment.plugins": "orchestrator.experiment.plugin_list",
     "quorate.orchestrator.export.result_lookup": "orchestrator.use.result_lookup orchestrator.storage.kept_versions",
+    "quorate.orchestrator.use.labelled_for_model": "orchestrator.use.labelled.for_model",
     "quorate.workers.black_box": "workers.methods._black_box",
+    "quorate.workers.data._group_rules": "workers.data.reading.group_rules workers.data.reading.old_keys",
     "quorate.workers.data.fast_decoding": "workers.pixels.old_decoders",
+    "quorate.workers.data.field_roles": "workers.data.reading.recipe workers.data.reading.fields "
+    "workers.data.reading.rows",
+    "quorate.workers.data.field_values": "workers.data.reading.field_values",
+    "quorate.workers.data.file_tree": "compat.listings workers.data.reading.file_tree",
+    "quorate.workers.data.image_folders": "compat.listings workers.data.reading.class_folders",
+    "quorate.workers.data.image_index": "compat.tables workers.data.reading.image_index",
+    "quorate.workers.data.image_tables": "compat.tables workers.data.reading.old_keys workers.data.reading.cells",
+    "quorate.workers.data.image_texts": "workers.data.reading.image_texts workers.data.reading.cells",
+    "quorate.workers.data.joined_tables": "workers.data.reading.join workers.data.reading.tables",
+    "quorate.workers.data.layouts": "compat.listings workers.data.reading.layouts",
+    "quorate.workers.data.path_patterns": "compat.listings workers.data.reading.path_patterns",
     "quorate.workers.data.resampling": "workers.pixels.old_decoders",
+    "quorate.workers.data.table_columns": "compat.tables workers.data.reading.old_keys workers.data.reading.tables",
+    "quorate.workers.data.table_paths": "compat.tables workers.data.reading.table_paths",
+    "quorate.workers.data.unused_rows": "workers.data.reading.rows",
     "quorate.workers.execution.evaluation": "workers.execution.owner_scores workers.execution.alone",
     "quorate.workers.pixels.fast_decoding": "workers.pixels.old_decoders",
     "quorate.workers.pixels.resampling": "workers.pixels.old_decoders",
@@ -228,7 +251,10 @@ MOVED = {
     "workers.site": "workers.execution.site",
     "workers.tower": "workers.adapters._image_tower",
 }
-"""Modules that have another name now, below `quorate`; where one was divided, each that has a part of it."""
+"""Modules that have another name now, below `quorate`; where one was divided, each that has a part of it.
+
+The first one that has a name gives it, so wrappers in `compat` come first.
+"""
 
 
 class OldPaths(MetaPathFinder, Loader):

@@ -6,6 +6,7 @@ later releases have only their further modules.
 
 import importlib
 import importlib.util
+import re
 import subprocess
 import sys
 from pathlib import Path
@@ -69,3 +70,35 @@ def test_a_project_may_have_packages_of_the_same_names(tmp_path: Path) -> None:
     (tmp_path / "workers" / "camera.py").write_text("OWNER = 'me'")
     (tmp_path / "main.py").write_text(PROJECT)
     subprocess.run([sys.executable, "main.py"], cwd=tmp_path, check=True)
+
+
+def old_imports(source: str) -> list[str]:
+    """The imports of `quorate.compat` and of old paths."""
+    found = []
+    for statement in re.findall(r"^ *((?:from \S+ )?import (?:\([^)]*\)|[\w., ]+))(?: #.*)?$", source, re.MULTILINE):
+        words = [word for word in re.findall(r"[\w.]+", statement) if word not in ("from", "import")]
+        found += [words[0], *(f"{words[0]}.{word}" for word in words[1:])] if statement[0] == "f" else words
+    packages = ("quorate.compat.", *(f"{package}." for package in old_paths.PACKAGES))
+    return [name for name in found if name in old_paths.MOVED or f"{name}.".startswith(packages)]
+
+
+def test_the_product_imports_no_wrapper_and_no_old_path() -> None:
+    root = HERE.parents[1]
+    files = [
+        *root.glob("quorate/*.py"),
+        *(file for name in old_paths.PACKAGES for file in root.glob(f"{name}/**/*.py")),
+    ]
+    assert {file: found for file in files if (found := old_imports(file.read_text()))} == {}
+
+
+@pytest.mark.parametrize(
+    "source",
+    [
+        "from quorate import compat",
+        "def f():\n    from quorate.compat.tables import read_table  # noqa",
+        "from quorate.workers.data import (\n    images,\n    layouts,\n)",
+        "import workers.method",
+    ],
+)
+def test_such_an_import_is_found(source: str) -> None:
+    assert old_imports(source)

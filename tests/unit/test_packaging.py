@@ -52,6 +52,7 @@ def test_the_wheel_takes_one_name_beside_other_packages(wheel: zipfile.ZipFile) 
 def test_every_module_is_inside_and_nothing_that_is_not_ours(wheel: zipfile.ZipFile) -> None:
     ours = {f"quorate/{p.relative_to(ROOT)}" for package in PACKAGES for p in (ROOT / package).rglob("*.py")}
     ours |= {f"quorate/{p.name}" for p in (ROOT / "quorate").glob("*.py")}
+    ours |= {f"quorate/compat/{p.name}" for p in (ROOT / "quorate" / "compat").glob("*.py")}
     inside = {name for name in wheel.namelist() if name.endswith(".py")}
     assert inside == ours
     assert len(ours) > 60
