@@ -36,7 +36,7 @@ RENAMED = {
         "plot": "orchestrator.cli.data.plot", "up": "orchestrator.cli.up.up",
     },
     "orchestrator.command": {
-        "carry_out": "orchestrator.cli.old_interfaces.carry_out", "run": "orchestrator.cli.old_interfaces.run",
+        "carry_out": "compat.runs.carry_out", "run": "compat.runs.run",
     },
     "orchestrator.compare": {"NUMBERS": "MEASURES", "mode": "round_mode"},
     "orchestrator.descriptions": {"Sorted": "CheckedDescriptions", "sort_out": "check_descriptions"},
@@ -80,7 +80,7 @@ RENAMED = {
     "orchestrator.tensorboard": {"Scalar": "orchestrator.monitoring.scalars.Scalar", "Sink": "ScalarWriter"},
     "orchestrator.tenure": {
         "TOGETHER": "DELETE_BATCH", "EVERY_S": "RENEW_EVERY_S", "OwnedBlobs": "LeasedBlobs",
-        "Tenure": "orchestrator.cli.old_interfaces.Tenure",
+        "Tenure": "compat.runs.Tenure",
     },
     "orchestrator.timed": {"Timed": "TimerQueue"},
     "orchestrator.view": {"ALIKE": "SHOWN_REPEATS", "View": "ProgressDisplay"},
