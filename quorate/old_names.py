@@ -1,4 +1,4 @@
-"""What functions, classes and constants of releases before 0.3 are called now. `old_paths` looks them up here."""
+"""What functions, classes and constants of earlier releases are called now. `old_paths` looks them up here."""
 
 RENAMED = {
     "infra.blobs": {"outlet": "upload_target"},
@@ -86,7 +86,17 @@ RENAMED = {
     "orchestrator.view": {"ALIKE": "SHOWN_REPEATS", "View": "ProgressDisplay"},
     "orchestrator.vigil": {"ASTRAY": "LOST_AFTER"},
     "quorate.orchestrator.api.discovery.summary": {"MOST_NAMES": "orchestrator.formatting.MOST_NAMES"},
+    "quorate.orchestrator.reports.html.pictures": {"of_test_splits": "compat.functions.of_test_splits"},
+    "quorate.orchestrator.reports.plain_text": {"closing_lines": "compat.functions.closing_lines"},
+    "quorate.orchestrator.storage.run_folder": {"find_best": "compat.functions.find_best"},
+    "quorate.orchestrator.storage.snapshots": {"find_version": "compat.functions.find_version"},
+    "quorate.schemas.messages": {"knows_stacks": "compat.functions.knows_stacks"},
     "quorate.workers.data.images": {"read_folder": "workers.data.reading.loader.read_folder"},
+    "quorate.workers.pixels.decoding_processes": {
+        "fastest_decoder": "compat.decoders.fastest_decoder",
+        "read_fastest": "workers.pixels.decoding_processes.read_resized",
+    },
+    "quorate.workers.privacy.protected_update": {"check_enrolment": "compat.functions.check_enrolment"},
     "schemas.comparison": {"Compared": "ComparedRun", "Alike": "SeedGroup"},
     "schemas.complaints": {
         "first_of": "main_error", "nearest": "suggestion", "cut": "shorten", "types": "types_in",

@@ -9,7 +9,7 @@ import importlib.util
 import os
 import sys
 import warnings
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from importlib.abc import Loader, MetaPathFinder
 from importlib.machinery import ModuleSpec, PathFinder
 from types import CodeType, ModuleType
@@ -308,19 +308,26 @@ class OldModule(ModuleType):
     @property
     def __all__(self) -> list[str]:
         names = {name for path in new_paths(self.__name__) for name in dir(importlib.import_module(path))}
-        names.update(RENAMED.get(self.__name__, ()))
+        names.update(*(RENAMED.get(path, ()) for path in (self.__name__, *new_paths(self.__name__))))
         return sorted(name for name in names if not name.startswith("_") and hasattr(self, name))
 
 
-def released_names(module: str) -> Callable[[str], Any]:
-    """The `__getattr__` of a module that has lost released names. RENAMED says where they are now."""
+def keep_released_names(module: str) -> None:
+    """Let a module still offer the names that RENAMED lists for it, also to `import *`.
+
+    A `__getattr__` in the module itself would make mypy accept any name from it.
+    """
+    present = vars(sys.modules[module])
+    lost = RENAMED.get(module, {})  # none if it runs as `__main__`
 
     def find(name: str) -> Any:
-        if name not in RENAMED[module]:
+        if name == "__all__":
+            return [own for own in (*present, *lost) if not own.startswith("_")]
+        if name not in lost:
             raise AttributeError(f"module {module!r} has no attribute {name!r}")
         return getattr(OldModule(module), name)
 
-    return find
+    present["__getattr__"] = find
 
 
 def renamed(name: str) -> str:

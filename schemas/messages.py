@@ -10,6 +10,7 @@ from typing import Annotated, Any, Literal
 
 from pydantic import BaseModel, Field, SecretStr, StringConstraints, ValidationError, field_serializer
 
+from quorate.old_paths import keep_released_names
 from quorate.schemas._doubt import Margins, PooledDoubt
 from quorate.schemas._paired import Asked, Paired
 from quorate.schemas.base import WIRE, Frozen, Label, Name, Sha256, Shown, Wire
@@ -291,11 +292,6 @@ def to_loop(message: Manifest | TaskFailure, sender: str | None = None) -> str:
     return message.model_dump_json(exclude_defaults=True, exclude=new)
 
 
-def knows_stacks(sender: str | None) -> bool:
-    """Whether a loop of this version (see `to_loop`) accepts `Description.stacks`."""
-    return _is_since(sender, 7)
-
-
 def _is_since(sender: str | None, minor: int) -> bool:
     """Whether a loop of this version (see `to_loop`) is of release 0.<minor> or later."""
     early = re.match(r"0\.(\d{1,4})\.", sender or "")
@@ -358,3 +354,6 @@ class Rejected(Frozen):
 
 OWN = "private:"
 """The prefix of keys of private state that stays at its site."""
+
+
+keep_released_names(__name__)

@@ -10,6 +10,7 @@ from rich.table import Table
 
 from quorate.infra import settings
 from quorate.infra.file_status import is_dir, is_file
+from quorate.old_paths import keep_released_names
 from quorate.orchestrator.formatting import (
     ago,
     counted,
@@ -243,21 +244,6 @@ def _auc(scores: Scores) -> str:
     return f", AUC {scores.auc:.3f}" + (f"±{scores.auc_error:.3f}" if round(scores.auc_error, 3) else "")
 
 
-def closing_lines(report: Report, *, has_personal: bool = True) -> str:
-    """Whether the training has helped, and what to do next; empty for a run that did not finish.
-
-    has_personal: the personal models, if there are any, are here and not at their sites.
-    """
-    if report.status != "finished":
-        return ""
-    texts = " --text TEXT --text TEXT" if report.objective == "captions" else ""
-    promises = report.reliability and report.reliability.error_rate  # only the joint model keeps that rate
-    has_personal = has_personal and report.benefit is not None and report.benefit.mean.personal is not None
-    owner = f" --owner {next(iter(report.accuracy.final), 'NAME')}" if has_personal and not promises else ""
-    then = f"next: quorate predict {report.run} IMAGES{texts}{owner}, or quorate report {report.run} --html"
-    return "\n".join([*_findings(report), then])
-
-
 def _findings(report: Report) -> Iterator[str]:
     """What the training has changed, and the verdict; nothing for a run that did not finish."""
     if report.status != "finished":
@@ -389,3 +375,6 @@ def _client_table(report: Report) -> Table:
 
 def _percents(*values: float | None) -> Iterator[str]:
     return (percent(value, unit="") for value in values)
+
+
+keep_released_names(__name__)

@@ -15,6 +15,7 @@ from pydantic import ValidationError
 
 from quorate.infra import files
 from quorate.infra.file_status import exists, is_file
+from quorate.old_paths import keep_released_names
 from quorate.orchestrator.storage.commits import LARGEST
 from quorate.orchestrator.storage.journal import FILE as JOURNAL
 from quorate.orchestrator.storage.journal import read_beginning, read_ends
@@ -255,11 +256,9 @@ def find_folder(run: str) -> Path:
     return file.parent
 
 
-def find_best(path: Path) -> Path:
-    """The adapter file of a run's best version. Raises ConfigError."""
-    return best_in(find_folder(str(path)))
-
-
 def read_run_adapter(path: Path) -> "Adapter":
     """The checked adapter that `find_adapter` finds. Raises ConfigError."""
     return checked_adapter(find_adapter(path))
+
+
+keep_released_names(__name__)

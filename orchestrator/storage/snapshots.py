@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 
 from quorate.infra import files, settings
 from quorate.infra.runtime import connect_blobs
+from quorate.old_paths import keep_released_names
 from quorate.orchestrator.storage import keys, personal_models, run_folder
 from quorate.orchestrator.storage.commits import Commits
 from quorate.orchestrator.storage.journal import FILE as JOURNAL
@@ -115,14 +116,6 @@ def not_stored(run: str, version: int, stored: Collection[int]) -> ConfigError:
     )
 
 
-def find_version(run: str, version: int, client: str | None = None) -> "Path | Snapshot | None":
-    """For programs of earlier releases: a version as `model_lookup` finds it on this disk or in the store."""
-    from quorate.orchestrator.storage import model_lookup  # noqa: PLC0415
-
-    wanted = model_lookup.Wanted(run, version, client=client)
-    return model_lookup.search(wanted, places=[model_lookup.in_store], needs_run=True)
-
-
 @dataclass(frozen=True)
 class StoredRun:
     """A run in the object store, which another process may own. Everything raises BlobError."""
@@ -180,3 +173,6 @@ class StoredRun:
 
     def _committed(self) -> list[int]:
         return [keys.commit_version(key) for key in self.commits.blobs.keys(keys.versions(self.commits.run))]
+
+
+keep_released_names(__name__)

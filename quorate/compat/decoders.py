@@ -8,7 +8,7 @@ import numpy.typing as npt
 from PIL import Image
 
 from quorate.workers.pixels import decoding
-from quorate.workers.pixels.decoding_processes import with_pillow
+from quorate.workers.pixels.decoding_processes import Decoder, with_pillow
 from quorate.workers.pixels.image_transform import FILTERS, Box, Bytes, resize_with_pillow
 
 Floats, Integers = npt.NDArray[np.float64], npt.NDArray[np.int32]
@@ -42,3 +42,8 @@ def decode_jpeg(data: bytes) -> Pixels | None:
 def agrees_with_pillow() -> bool:
     """Always true."""
     return True
+
+
+def fastest_decoder() -> Decoder:
+    """Pillow. Earlier releases had another decoder."""
+    return with_pillow

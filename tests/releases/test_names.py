@@ -32,6 +32,13 @@ def test_a_star_imports_present_and_renamed_names() -> None:
     assert "ConfigError" in dir(importlib.import_module("schemas.errors"))
 
 
+@pytest.mark.parametrize("package", ["quorate.workers.pixels", "quorate.workers.data"])
+def test_a_star_imports_the_names_that_a_module_has_lost(package: str) -> None:
+    found: dict[str, Any] = {}
+    exec(f"from {package}.decoding_processes import *", found)
+    assert found["fastest_decoder"]() is found["with_pillow"] and found["read_fastest"] is found["read_resized"]
+
+
 def test_a_tenure_keeps_others_out_until_it_ends(tmp_path: Path) -> None:
     from orchestrator.tenure import Tenure
 

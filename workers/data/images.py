@@ -15,7 +15,7 @@ from typing import Any, Literal, NamedTuple
 import numpy as np
 import numpy.typing as npt
 
-from quorate.old_paths import released_names
+from quorate.old_paths import keep_released_names
 from quorate.schemas.collected_errors import ErrorCollector
 from quorate.schemas.errors import DataError
 from quorate.schemas.names import alike, difference, normalise_name, reading
@@ -231,4 +231,4 @@ def why_unreadable(path: Path) -> str:
     return f"cannot read {path}"
 
 
-__getattr__ = released_names(__name__)
+keep_released_names(__name__)

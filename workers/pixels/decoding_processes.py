@@ -17,6 +17,7 @@ from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import IO, cast
 
+from quorate.old_paths import keep_released_names
 from quorate.schemas.errors import DataError
 from quorate.workers.pixels.image_files import decode, read
 from quorate.workers.pixels.image_transform import Bytes, ImageTransform
@@ -49,14 +50,6 @@ def read_resized(path: Path, transform: ImageTransform, decoder: Decoder = with_
     """Read, decode and resize an image file here. Raises DataError."""
     data = read(path)
     return hashlib.sha256(data).hexdigest(), decoder(path, data, transform)
-
-
-def fastest_decoder() -> Decoder:
-    """Pillow. Earlier releases had another decoder."""
-    return with_pillow
-
-
-read_fastest = read_resized
 
 
 class DecodingProcesses(ExitStack):
@@ -144,3 +137,6 @@ def main(compile_after_s: float = COMPILE_AFTER_S) -> None:
 
 if __name__ == "__main__":
     main()
+
+
+keep_released_names(__name__)

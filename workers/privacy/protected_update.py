@@ -7,6 +7,7 @@ from math import sqrt
 
 import torch
 
+from quorate.old_paths import keep_released_names
 from quorate.schemas.base import canonical, digest
 from quorate.schemas.errors import CodecError, ConfigError
 from quorate.schemas.experiment import Experiment
@@ -138,16 +139,4 @@ def max_value(experiment: Experiment, noise_multiplier: float) -> float:
     return 1 + noise.MAX_SIGMAS * (client_noise(experiment, noise_multiplier) or noise_multiplier / 500)
 
 
-def check_enrolment(enrolment: Enrolment, experiment: Experiment, task: Task) -> None:
-    """Raise ConfigError if a training task asks for less protection than the site demands.
-
-    It serves programs of earlier releases. Workers check the enrolment with the site's policy.
-    """
-    if not experiment.secure_aggregation:
-        raise ConfigError("this site sends only masked updates", hint="set secure_aggregation: true in the experiment")
-    if experiment.rounds.floor < enrolment.threshold:
-        raise ConfigError(f"this site needs sums of {enrolment.threshold} or more updates", hint="raise rounds.floor")
-    if task.protection is None or task.protection.public_key != enrolment.public_key:
-        raise ConfigError("this site is enrolled with another key holder", hint="check QUORATE_KEY_HOLDER")
-    if missing := [slot.client for slot in task.clients if slot.client not in enrolment.tokens]:
-        raise ConfigError(f"site.yaml has no token for {missing[0]}", hint=f"quorate key-holder enrol {missing[0]}")
+keep_released_names(__name__)

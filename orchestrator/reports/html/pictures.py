@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 
 from PIL import Image
 
+from quorate.old_paths import keep_released_names
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.names import reading
@@ -47,13 +48,6 @@ class Picture:
     def is_right(self) -> bool:
         """Whether the prediction is its class."""
         return reading(self.label) == reading(self.predicted)
-
-
-def of_test_splits(
-    experiment: Experiment, cache: Path, plugins: Collection[str] | None, split: SplitRecord | None = None
-) -> list[Labelled]:
-    """The images of `tested_images`, without their folds."""
-    return list(tested_images(experiment, cache, plugins, split))
 
 
 def tested_images(
@@ -155,3 +149,6 @@ def _thumbnail_or_none(path: Path, side: int = SIDE) -> str | None:
         return _thumbnail(path, side)
     except (OSError, ValueError):
         return None
+
+
+keep_released_names(__name__)
