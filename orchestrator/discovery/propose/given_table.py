@@ -7,7 +7,7 @@ from pathlib import Path
 
 from quorate.infra.formats.tables import WITH_SPACES, open_table
 from quorate.orchestrator.discovery.propose.tables import Family, TableSearch
-from quorate.orchestrator.discovery.reading import Choices, Reading
+from quorate.orchestrator.discovery.reading import Choices
 from quorate.schemas.errors import DataError
 from quorate.workers.data.reading.file_tree import FileTree
 from quorate.workers.data.reading.layouts import matching_files
@@ -25,12 +25,6 @@ def images_folder(source: Path, encoding: str | None) -> Path:
         raise DataError(f"{first} is an image", hint="name the folder with all images, or a table of labels")
     folders = [file.parent for file in (first, *others)] if others else _folders_in(first, encoding)
     return Path(os.path.commonpath(folders or [first.parent]))
-
-
-def table_reading(source: Path, tree: FileTree, choices: Choices) -> Reading:
-    """The reading of a table, or of those that a pattern matches. Raises DataError."""
-    search = TableSearch(tree, choices)
-    return search.reading(*table_family(source, search))
 
 
 def table_family(source: Path, search: TableSearch) -> Family:

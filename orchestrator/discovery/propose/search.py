@@ -24,7 +24,7 @@ from quorate.orchestrator.discovery.propose.renames import rename_patterns
 from quorate.orchestrator.discovery.propose.roles import Roles
 from quorate.orchestrator.discovery.propose.split_lists import with_lists
 from quorate.orchestrator.discovery.propose.tables import tables_among
-from quorate.orchestrator.discovery.reading import Choices, Reading
+from quorate.orchestrator.discovery.reading import Reading
 from quorate.orchestrator.formatting import listed
 from quorate.schemas.errors import DataError
 from quorate.schemas.names import separator_variants
@@ -53,13 +53,11 @@ _UNLABELLED = re.compile(r"(un|not?[ _-]?)(label+(ed|s)?|sorted|classified|annot
 """The name of a folder whose images have no class yet."""
 
 
-def search(source: Path, choices: Choices, cache: Path) -> list[Reading]:
-    """The likeliest reading of a folder or a table, and then others. Raises DataError, ConfigError."""
-    return readings_of(Files(source, choices), cache)
-
-
 def readings_of(files: Files, cache: Path) -> list[Reading]:
-    """As `search`. If the user has given fields their roles, there is only one."""
+    """The likeliest reading of a folder or a table, and then others. Raises DataError, ConfigError.
+
+    If the user has given fields their roles, there is only one.
+    """
     choices = files.choices
     if files.is_huggingface:
         if choices.classes:

@@ -41,10 +41,6 @@ class FileTree:
             named = [kind for kind, _ in kinds.most_common(MOST_SUFFIXES)] + ["..."] * (len(kinds) > MOST_SUFFIXES)
             yield note("not images", f"left out (not images): {len(self.others):,} ({', '.join(named)})")
 
-    def notes(self) -> Iterator[str]:
-        """The same as sentences."""
-        return map(str, self.findings())
-
     def warnings(self) -> list[Finding]:
         """A warning on the other files that cannot be opened: a DICOM file or a link to an owner has no extension."""
         paths = (self.root / path for path in self.others if not SIDE_FILES.fullmatch(path))

@@ -28,16 +28,13 @@ _UNSAFE = re.compile(r'[%#:*?"<>|]')
 class ImageIndex:
     """The images under a root by name. images: their relative paths, each with the fields that a layout gives it.
 
-    outside: the images there that the layout does not match.
     any_extension: `named` also finds `7.png` for `7.dcm`. converted: the texts for which it has tried that.
     """
 
-    def __init__(
-        self, root: Path, images: Mapping[str, Fields], outside: Sequence[str] = (), *, any_extension: bool = False
-    ) -> None:
+    def __init__(self, root: Path, images: Mapping[str, Fields], *, any_extension: bool = False) -> None:
         self._any_extension = any_extension
         self.converted: set[str] = set()
-        self.root, self.images, self.outside = root, images, outside
+        self.root, self.images = root, images
         self._named: dict[str, list[str]] = {}
         folders = {path.rpartition("/")[0] for path in images}
         self._folders = {reading(folder.rpartition("/")[2]) for folder in folders}
@@ -55,13 +52,6 @@ class ImageIndex:
             for key in _keys(path.rpartition("/")[2]):
                 found[key].append(path)
         return found
-
-    def find(self, text: str, known: Fields, at: str = "") -> str | None:
-        """The one image that a text means, or None. Raises DataError if it means several. at: begins that message."""
-        found = self.candidates(text, known)
-        if len(found) > 1:
-            raise ambiguous_name(text, found, at)
-        return found[0] if found else None
 
     def named(self, text: str) -> list[str]:
         """The candidates if nothing else is known. They are remembered."""
