@@ -56,7 +56,7 @@ IN_OTHER_FOLDERS = (
     (
         "quorate.orchestrator.discovery",
         "orchestrator.discovery.check",
-        "close_pairs copy_warnings data_warnings doubts group_advice icons image_shapes leak_checks role_advice trial",
+        "close_pairs data_warnings doubts group_advice icons image_shapes leak_checks pictures role_advice trial",
     ),
     (
         "quorate.orchestrator.discovery",
@@ -168,6 +168,7 @@ MOVED = {
     "quorate.orchestrator.cli.old_interfaces": "compat.runs",
     "quorate.orchestrator.cli.runner": "orchestrator.api.launcher",
     "quorate.orchestrator.discovery.columns": "compat.discovery orchestrator.discovery.propose.columns",
+    "quorate.orchestrator.discovery.copy_warnings": "orchestrator.discovery.check.leak_checks",
     "quorate.orchestrator.discovery.cures": "orchestrator.discovery.decision",
     "quorate.orchestrator.discovery.folders": "compat.discovery orchestrator.discovery.propose.folders",
     "quorate.orchestrator.discovery.given_table": "compat.discovery orchestrator.discovery.propose.given_table",
@@ -175,6 +176,7 @@ MOVED = {
     "quorate.orchestrator.discovery.huggingface": "compat.discovery orchestrator.discovery.propose.huggingface",
     "quorate.orchestrator.discovery.labelled": "orchestrator.use.labelled.source",
     "quorate.orchestrator.discovery.numbering": "orchestrator.discovery.doubts",
+    "quorate.orchestrator.discovery.option_hints": "orchestrator.discovery.options",
     "quorate.orchestrator.discovery.search": "compat.discovery orchestrator.discovery.propose.search",
     "quorate.orchestrator.discovery.side_tables": "orchestrator.discovery.propose.column_fields "
     "orchestrator.discovery.propose.sheets",
