@@ -2,7 +2,7 @@
 
 import re
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
@@ -108,18 +108,21 @@ def read_table(
     classes: Mapping[str, str] | None = None,
     *,
     index: ImageIndex | None = None,
+    has_labels: bool = True,
     **options: Any,
 ) -> Images:
     """The images of a table. options: other parameters of the data set `csv`. Raises DataError."""
     if index:
         options |= {"root": index.root, **(index.patterns or _patterns(index))}
     options |= {"on_unreadable": on_unreadable, "columns": columns, "encoding": encoding, "classes": classes}
-    return load_images(_params(file=file, **options).recipe())
+    layout = tuple(options.pop("layout", ()))
+    params = _params(file=file, layout=() if has_labels else layout, **options)  # `{class}` would hide the labels
+    return load_images(replace(params.recipe(), layout=layout))
 
 
 def _params(**values: Any) -> Csv.Params:
     """Parameters without the checks for experiments, which these functions never made."""
-    if unknown := values.keys() - {*Csv.Params.model_fields, "has_labels"}:
+    if unknown := values.keys() - Csv.Params.model_fields:
         raise TypeError(f"unexpected keyword argument {min(unknown)!r}")
     given: dict[str, Any] = {name: tuple(own) if isinstance(own, list) else own for name, own in values.items()}
     return Csv.Params.model_construct(**{name: own for name, own in given.items() if own is not None})

@@ -113,6 +113,7 @@ def test_read_table_with_an_index(root: Path) -> None:
     for own in (index, ImageIndex(root, index.images)):
         images = read_table(file, "skip", index=own)
         assert (rows_of(images), images.clients) == ([("10", "x"), ("22", "y")], ("east", "west"))
+    assert read_table(file, index=index_images(root, [LAYOUT])).classes == ("x", "y")
     assert (index.find("10", {}), index.find("10", {"owner": "west"}), len(index.outside)) == (PATHS[0], None, 12)
     assert TableFiles(file, {"group": "7"}, index).find("10", "") == (root / PATHS[0], {"owner": "east", "group": "7"})
     assert TableFiles(file, {}, None).find("a.png", "") == (root.parent / "a.png", {})
