@@ -28,6 +28,7 @@ from quorate.orchestrator.storage.lease import LEASE_S
 from quorate.orchestrator.storage.more_versions import is_resumable
 from quorate.orchestrator.storage.outages import warn_once
 from quorate.orchestrator.storage.run_folder import FOLDER, REPORT, read_report
+from quorate.orchestrator.storage.run_listing import runs_with
 from quorate.schemas.errors import (
     BlobError,
     BlobMissing,
@@ -64,7 +65,7 @@ class RunCatalog:
 
     def names(self) -> list[str]:
         """The names of all runs, sorted. Raises BlobError if the store does not answer and `runs/` is empty too."""
-        finished, stored = {path.parent.name for path in FOLDER.glob("[!.]*/report.json")}, set[str]()
+        finished, stored = set(runs_with(REPORT, FOLDER)), set[str]()
         try:
             for key in self.blobs.keys("runs/"):
                 stored.update(re.findall(r"^runs/([^/]+)/experiment\.json$", key))

@@ -25,7 +25,8 @@ from quorate.infra import files
 from quorate.infra.file_locks import locked
 from quorate.infra.file_status import exists
 from quorate.orchestrator.storage.commits import LARGEST_EXPERIMENT
-from quorate.orchestrator.storage.keys import is_run_name, valid_run_name
+from quorate.orchestrator.storage.keys import valid_run_name
+from quorate.orchestrator.storage.run_listing import runs_with
 from quorate.schemas.base import Frozen, canonical
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.events import Trouble
@@ -192,8 +193,7 @@ class Spool:
 
     def jobs(self) -> list[Job]:
         """All submitted runs, by name."""
-        found = sorted(self.folder.glob("runs/*/submission.json"))
-        return [Job(path.parent) for path in found if is_run_name(path.parent.name)]
+        return [self.job(name) for name in runs_with("submission.json", self.folder / "runs")]
 
     def service(self) -> Service | None:
         """The service of this folder, or None if it does not run."""
