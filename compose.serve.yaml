@@ -18,6 +18,7 @@ services:
     environment:
       QUORATE_SERVE_TOKEN: ${QUORATE_SERVE_TOKEN:?is not set. `openssl rand -hex 24` makes one}
       QUORATE_WEIGHTS: /model/weights # for a machine without internet: the copy from `quorate weights`
+      QUORATE_DEVICE: ${QUORATE_DEVICE:-auto}
       HTTPS_PROXY: # this and the next two are for the download of a model; they stay unset unless the host sets them
       HF_ENDPOINT:
       HF_HUB_OFFLINE:

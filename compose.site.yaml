@@ -22,6 +22,7 @@ services:
       HF_HOME: /site/cache/huggingface
       TORCH_HOME: /site/cache/torch
       QUORATE_PROXY: ${QUORATE_PROXY:-} # for the coordinator
+      QUORATE_DEVICE: ${QUORATE_DEVICE:-auto}
       HTTPS_PROXY: # this and the next two are for the download of a model; they stay unset unless the host sets them
       HF_ENDPOINT:
       HF_HUB_OFFLINE:

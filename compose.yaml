@@ -176,6 +176,7 @@ services:
     command: [quorate, worker, --pool]
     environment:
       <<: [*broker, *download]
+      QUORATE_DEVICE: ${QUORATE_DEVICE:-auto}
     stop_grace_period: 25s # more than the 5 s in which a running task may finish, and the time to leave
     volumes:
       - cache:/cache # features and weights, once for all workers

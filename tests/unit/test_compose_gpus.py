@@ -48,3 +48,11 @@ def test_a_coordinator_gets_its_address_also_where_windows_has_set_public(variab
     files = ("compose.yaml", "compose.signed.yaml", "compose.public.yaml")
     assert "hub.example:443" in service("gateway", *files)["command"]
     assert service("orchestrator", *files)["environment"]["QUORATE_S3_PUBLIC"] == "https://hub.example:443"
+
+
+@pytest.mark.parametrize(("name", "suffix"), [("worker", ""), ("site", ".site"), ("serve", ".serve")])
+def test_a_service_with_gpus_gets_the_setting_that_forces_the_cpu(name, suffix, monkeypatch):
+    if not shutil.which("docker") or compose("version").returncode:
+        pytest.skip("needs Docker Compose")
+    monkeypatch.setenv("QUORATE_DEVICE", "cpu")
+    assert service(name, f"compose{suffix}.yaml", f"compose.gpu{suffix}.yaml")["environment"]["QUORATE_DEVICE"] == "cpu"
