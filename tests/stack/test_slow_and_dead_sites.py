@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 import yaml
+from redis import Redis
 
 from quorate.infra.local.child_process import wait_for
 from quorate.infra.runtime import connect
@@ -63,6 +64,8 @@ def sites(redis_server, s3_server, tmp_path):
     finally:
         for child in reversed(made.children):
             child.stop()
+        with Redis.from_url(redis_server.url) as broker:
+            broker.flushall()  # or the next test's worker takes the task that hangs
 
 
 def test_a_site_has_more_than_a_deadline_while_it_computes_but_not_while_it_hangs(sites):
