@@ -21,6 +21,16 @@ COMMANDS = (f"quorate.orchestrator.cli.{name}" for name in ("run", "check", "rep
 PRELOADED = ("open_clip", "quorate.orchestrator.api.launcher", *COMMANDS)
 SHARES_LIBRARIES = sys.platform != "darwin"
 """Apple's libraries fail in a forked process, so on a Mac each fork starts a new Python."""
+WITH_TORCH = """
+import gc, os, runpy, sys
+gc.disable()
+import torch
+gc.freeze()
+gc.enable()
+sys.argv, sys.path[0] = sys.argv[1:], os.getcwd()
+runpy.run_module(sys.argv[0], run_name="__main__", alter_sys=True)
+"""
+"""The program of that Python. Like a fork it has torch already, so a command does not print that it starts."""
 CRASHED = 99
 """The exit status after an uncaught exception. Python's own is 1, which also means a failed run."""
 
@@ -82,7 +92,7 @@ def execute(argv: list[str], cwd: str, env: dict[str, str]) -> int:
     """Do what `python -m` does, and return the exit status."""
     os.chdir(cwd)
     if not SHARES_LIBRARIES:
-        os.execve(sys.executable, [sys.executable, "-m", *argv], env)
+        os.execve(sys.executable, [sys.executable, "-c", WITH_TORCH, *argv], env)
     os.environ.clear()
     os.environ.update(env)
     importlib.reload(sys.modules["huggingface_hub.constants"])  # it reads the environment
