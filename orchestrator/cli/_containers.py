@@ -21,6 +21,7 @@ from quorate.infra.file_status import exists
 from quorate.orchestrator.cli.app import program
 from quorate.orchestrator.cli.options import FILE
 from quorate.orchestrator.storage.run_folder import FOLDER, REPORT, atomic_folder
+from quorate.orchestrator.storage.run_listing import runs_with
 from quorate.schemas.errors import DataError
 
 PAGE = "report.html"
@@ -104,7 +105,7 @@ def _become_owner(example: Path, results: Path) -> None:
 
 
 def _saved_runs() -> set[Path]:
-    return {report.parent for report in FOLDER.glob(f"[!.]*/{REPORT}")}
+    return {FOLDER / name for name in runs_with(REPORT, FOLDER)}
 
 
 def _wait_for_orchestrator() -> None:
