@@ -9,9 +9,10 @@ from functools import cached_property
 from pathlib import Path
 
 from quorate.orchestrator.discovery.propose.columns import label_rank
-from quorate.orchestrator.discovery.propose.sheets import SAMPLE
+from quorate.orchestrator.discovery.propose.sheets import SAMPLE, sample
 from quorate.orchestrator.discovery.propose.tables import Family
 from quorate.workers.data.reading.fields import Column
+from quorate.workers.data.reading.join import key_of
 from quorate.workers.data.reading.name_parts import Span
 from quorate.workers.data.reading.name_words import stem
 from quorate.workers.data.reading.part_names import part_named, parts_of
@@ -52,6 +53,16 @@ class Field:
     def counts(self) -> Counter[str]:
         """The images with each value."""
         return Counter(filter(None, self.values))
+
+    @cached_property
+    def keys(self) -> set[str]:
+        """Its values as a join compares them."""
+        return set(map(key_of, self.counts)) - {""}
+
+    @cached_property
+    def sampled_keys(self) -> list[str]:
+        """The keys of some of the images."""
+        return list(filter(None, map(key_of, sample(self.values))))
 
     @property
     def divides(self) -> bool:
@@ -110,17 +121,18 @@ class PathFields:
         """The field with a name such as `folder2` or `name:1..3`; None for other names. Raises ValueError."""
         return self._field(place) if (place := Place.parse(name)) else None
 
-    def places(self) -> list[Place]:
+    @cached_property
+    def common(self) -> list[PathField]:
         """The levels of folders, and the parts that many of the names have."""
         levels = [*range(1, max(self.depths) + 1), *([-1] if len(self.depths) > 1 else [])]
         spans = [(level, span) for level in levels for span in FOLDER_SPANS]
         spans += [(FILE_NAME, span) for span in NAME_SPANS]
-        return [*map(Place, levels), *(Place(level, span) for level, span in spans if self._have_parts(level, span))]
+        parts = [Place(level, span) for level, span in spans if self._have_parts(level, span)]
+        return list(map(self._field, [*map(Place, levels), *parts]))
 
     def listed(self) -> list[PathField]:
         """The fields that divide the images, without those that repeat an earlier one."""
-        fields = list(map(self._field, [*self.places(), *self._first_number_and_word()]))
-        fields += self._originals()
+        fields = [*self.common, *map(self._field, self._first_number_and_word()), *self._originals()]
         fields = [field for field in fields if not self._is_piece_of_hash(field)]
         having = {
             field.level: sum(map(bool, self.values.at(Place(field.level))))

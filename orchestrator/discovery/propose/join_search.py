@@ -2,12 +2,11 @@
 
 import re
 from collections import Counter
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
-from functools import cached_property
 from pathlib import Path
-from typing import Literal, NamedTuple
+from typing import Literal
 
 from quorate.infra.formats import json_tables
 from quorate.infra.formats.tables import ALL_SEPARATORS, SEPARATORS, open_table
@@ -33,27 +32,8 @@ ID_NAME = re.compile(r"id\b|patient|subject|case|image|img|file|class|label|code
 """The name of a column whose numbers are meant as keys."""
 
 
-class Target:
-    """A field that keys may match. values: finds those of all images. some: those of a sample."""
-
-    def __init__(self, name: str, some: Sequence[str], values: Callable[[], Sequence[str]]) -> None:
-        self.name, self._values = name, values
-        self.some = list(filter(None, map(key_of, some)))
-
-    @classmethod
-    def of(cls, field: Field) -> "Target":
-        """For a field whose values are known."""
-        return cls(str(field.source), sample(field.values), lambda: field.values)
-
-    @cached_property
-    def keys(self) -> set[str]:
-        """The keys of all images."""
-        return set(map(key_of, set(self._values()))) - {""}
-
-
-class _Found(NamedTuple):
-    score: tuple[float, ...]
-    join: Join
+_Found = tuple[tuple[float, ...], Join]
+"""A score, and the join that has it."""
 
 
 class JoinSearch:
@@ -92,7 +72,7 @@ class JoinSearch:
                 return Join(key=tuple(cells[i][0] for i in key), matches="name", encoding=self._encoding)
         return None
 
-    def to_fields(self, targets: Sequence[Target], *, may_be_part: bool) -> Join | None:
+    def to_fields(self, targets: Sequence[Field], *, may_be_part: bool) -> Join | None:
         """The join by a column with the values of a field. may_be_part: it may have only a few, as for the test."""
         columns = ((sheet, column) for sheet, column in self._columns() if _is_even(sheet))
         return _best(own for sheet, column in columns for own in self._by_value(sheet, column, targets, may_be_part))
@@ -132,27 +112,27 @@ class JoinSearch:
             return
         folders = sum(shared_folders(cell.split("/")[:-1], path) for path, cell in named.items())
         score = (not are_numbers, len(named), folders, len(sheet.header) > 1)
-        yield _Found(score, self._join(sheet, column, None, is_known=bool(index.named(cells[0]))))
+        yield score, self._join(sheet, column, None, is_known=bool(index.named(cells[0])))
 
-    def _by_value(self, sheet: Sheet, column: int, targets: Sequence[Target], may_be_part: bool) -> Iterator[_Found]:
+    def _by_value(self, sheet: Sheet, column: int, targets: Sequence[Field], may_be_part: bool) -> Iterator[_Found]:
         cells = sheet.values(column)
         keys = set(map(key_of, set(cells))) - {""}
         is_unique = len(keys) >= MOSTLY * len(cells)
-        for target in (target for target in targets if len(keys.intersection(target.some)) > 1):
-            join = self._join(sheet, column, target.name, is_known=key_of(cells[0]) in target.keys)
+        for target in (target for target in targets if len(keys.intersection(target.sampled_keys)) > 1):
+            join = self._join(sheet, column, str(target.source), is_known=key_of(cells[0]) in target.keys)
             shared = keys & target.keys
             likeness = len(shared) / max(1, len(keys | target.keys) - join.header)
             are_words, is_named = not "".join(shared).isdecimal(), bool(join.header and ID_NAME.search(cells[0]))
             is_part = (may_be_part or are_words) and is_unique and len(shared) >= NEARLY_ALL * (len(keys) - join.header)
-            share = sum(key in keys for key in target.some) / len(target.some)
+            share = sum(key in keys for key in target.sampled_keys) / len(target.sampled_keys)
             fits = share >= SOME and (are_words or likeness >= (SOME if is_named and is_unique else NEARLY_ALL))
             above = None if len(keys) == len(cells) or not fits else _folder_above(sheet, column, target, targets)
             if above:
                 title = (sheet.rows[0] if join.header else sheet.header)[above[0]]
-                join = join.model_copy(update={"key": (title, *join.key), "matches": f"{above[1]}+{target.name}"})
+                join = join.model_copy(update={"key": (title, *join.key), "matches": f"{above[1]}+{target.source}"})
             said = _determined(sheet, column)
             if is_part or (fits and (said or is_unique or above)):
-                is_namesake = target.name.endswith(f":{join.key[0]}")
+                is_namesake = str(target.source).endswith(f":{join.key[0]}")
                 score = (
                     is_unique or bool(above),
                     is_named or are_words,
@@ -161,7 +141,7 @@ class JoinSearch:
                     is_namesake,
                     share,
                 )
-                yield _Found(score, join)
+                yield score, join
 
     def _join(self, sheet: Sheet, column: int, matches: str | None, *, is_known: bool) -> Join:
         """is_known: the first row has the key of an image. If not, that image may only be missing."""
@@ -184,14 +164,14 @@ def _sheet(file: Path, encoding: str | None, separators: Sequence[str]) -> Sheet
     return Sheet(file, numbered(max(map(len, rows), default=0)), rows)
 
 
-def _folder_above(sheet: Sheet, key: int, target: Target, targets: Sequence[Target]) -> tuple[int, str] | None:
+def _folder_above(sheet: Sheet, key: int, target: Field, targets: Sequence[Field]) -> tuple[int, str] | None:
     """For ids that begin anew at each owner: the column that tells their rows apart, and its level of folders."""
     for column in range(min(MOST_KEYS, len(sheet.header))):
         names = set(map(key_of, set(sheet.values(column)[1:])))
         pairs = set(zip(sheet.values(column), sheet.values(key), strict=True))
         for folder in targets if len(pairs) == len(sheet.rows) else ():
-            if re.fullmatch(r"folder\d+", folder.name) and folder is not target and names <= folder.keys:
-                return column, folder.name
+            if re.fullmatch(r"folder\d+", str(folder.source)) and folder is not target and names <= folder.keys:
+                return column, str(folder.source)
     return None
 
 
@@ -214,5 +194,5 @@ def _determined(sheet: Sheet, key: int) -> int:
 
 
 def _best(found: Iterator[_Found]) -> Join | None:
-    best = max(found, key=lambda own: own.score, default=None)
-    return best.join if best else None
+    _, join = max(found, key=lambda own: own[0], default=((), None))
+    return join

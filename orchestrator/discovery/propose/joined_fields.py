@@ -4,25 +4,24 @@ import re
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
-from functools import cached_property, partial
+from functools import partial
 from itertools import islice
 from pathlib import Path
 from posixpath import basename, dirname
 
 from quorate.orchestrator.discovery.propose.fields import ColumnField, PathFields, below
-from quorate.orchestrator.discovery.propose.join_search import MOST_KEYS, JoinSearch, Target
+from quorate.orchestrator.discovery.propose.join_search import MOST_KEYS, JoinSearch
 from quorate.orchestrator.discovery.propose.sheets import sample
 from quorate.orchestrator.discovery.propose.table_patterns import split_patterns
 from quorate.orchestrator.discovery.reading import Choices
 from quorate.schemas.errors import DataError
 from quorate.workers.data.reading.field_values import FieldValues
-from quorate.workers.data.reading.fields import Column, parse_field
+from quorate.workers.data.reading.fields import Column
 from quorate.workers.data.reading.file_tree import FileTree
 from quorate.workers.data.reading.image_index import ImageIndex
 from quorate.workers.data.reading.join import key_of
 from quorate.workers.data.reading.layouts import matching_files
 from quorate.workers.data.reading.part_names import part_named, parts_of, parts_within
-from quorate.workers.data.reading.path_fields import PathValues
 from quorate.workers.data.reading.path_patterns import Exclusions
 from quorate.workers.data.reading.recipe import Recipe, needed_tables
 from quorate.workers.data.reading.tables import Join, column_indices, plain
@@ -98,34 +97,27 @@ class JoinedFields:
         search = self._search(file)
         return search.to_images(self._index) or self._to_fields(table, search, self._known, is_named=True)
 
-    @cached_property
-    def _in_paths(self) -> list[Target]:
-        some = PathValues(sample(self._tree.images))
-        return [Target(str(own), some.at(own), partial(self._paths.values.at, own)) for own in self._paths.places()]
-
     def _to_fields(
         self, table: str, search: JoinSearch, columns: Sequence[ColumnField], *, is_named: bool = False
     ) -> Join | None:
         columns = [field for field in columns if not any(map(PROBABILITY.match, field.counts))]  # these are no keys
-        targets = [Target.of(field) for field in columns if field.column and len(field.counts) > 1][: 3 * MOST_KEYS]
-        numbers = {own.name: own.keys for own in targets if "".join(own.some).isdecimal()}
-        if search.is_list and not parts_within(basename(table)) and (join := search.by_row_numbers(numbers)):
+        targets = [field for field in columns if field.column and len(field.counts) > 1][: 3 * MOST_KEYS]
+        numbers = {str(own.source): own.keys for own in targets if "".join(own.sampled_keys).isdecimal()}
+        names_part = bool(parts_within(basename(table)))
+        if search.is_list and not names_part and (join := search.by_row_numbers(numbers)):
             return join  # the names of numbered classes
-        join = search.to_fields(
-            [*targets, *self._in_paths], may_be_part=is_named or bool(parts_within(basename(table)))
-        )
+        join = search.to_fields([*targets, *self._paths.common], may_be_part=is_named or names_part)
         return join or search.by_row_numbers(numbers | self._numbers_beside(table))
 
     def _numbers_beside(self, table: str) -> dict[str, set[str]]:
         """The keys of each field of the paths that has numbers, in the folder of a table if that has images."""
         start = f"{dirname(table)}/"
         places = [i for i, path in enumerate(self._tree.images) if path.startswith(start)]
-        targets = [own for own in self._in_paths if 2 * sum(map(str.isdecimal, own.some)) > len(own.some)]
         found = {}
-        for target in targets:
-            values = self.values.of(parse_field(target.name, ())) if places else ()
-            keys = {key_of(values[i]) for i in places} or target.keys
-            found[target.name] = set(filter(str.isdecimal, keys))
+        for field in self._paths.common:
+            if 2 * sum(map(str.isdecimal, field.sampled_keys)) > len(field.sampled_keys):
+                keys = {key_of(field.values[i]) for i in places} or field.keys
+                found[field.name] = set(filter(str.isdecimal, keys))
         return found
 
     def _of_table(self, table: str, join: Join | None) -> list[ColumnField]:
