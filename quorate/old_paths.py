@@ -50,7 +50,7 @@ IN_OTHER_FOLDERS = (
     (
         "quorate.orchestrator.discovery",
         "orchestrator.discovery.propose",
-        "chosen_fields column_fields fields files groups join_search joined_fields layout_roles levels listed_columns "
+        "chosen_fields fields files groups join_search joined_fields layout_roles levels listed_columns "
         "masks other_files renames roles sheets table_patterns table_rows",
     ),
     (
@@ -167,6 +167,7 @@ MOVED = {
     "quorate.orchestrator.api.discovery.reading": "compat.discovery orchestrator.discovery.reading",
     "quorate.orchestrator.cli.old_interfaces": "compat.runs",
     "quorate.orchestrator.cli.runner": "orchestrator.api.launcher",
+    "quorate.orchestrator.discovery.column_fields": "orchestrator.discovery.propose.joined_fields",
     "quorate.orchestrator.discovery.columns": "compat.discovery orchestrator.discovery.propose.columns",
     "quorate.orchestrator.discovery.copy_warnings": "orchestrator.discovery.check.leak_checks",
     "quorate.orchestrator.discovery.cures": "orchestrator.discovery.decision",
@@ -178,7 +179,7 @@ MOVED = {
     "quorate.orchestrator.discovery.numbering": "orchestrator.discovery.doubts",
     "quorate.orchestrator.discovery.option_hints": "orchestrator.discovery.options",
     "quorate.orchestrator.discovery.search": "compat.discovery orchestrator.discovery.propose.search",
-    "quorate.orchestrator.discovery.side_tables": "orchestrator.discovery.propose.column_fields "
+    "quorate.orchestrator.discovery.side_tables": "orchestrator.discovery.propose.joined_fields "
     "orchestrator.discovery.propose.sheets",
     "quorate.orchestrator.discovery.split_lists": "compat.discovery orchestrator.discovery.propose.split_lists",
     "quorate.orchestrator.discovery.summary": "compat.summary orchestrator.discovery.show.summary",

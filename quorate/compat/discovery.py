@@ -5,6 +5,7 @@ from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from difflib import get_close_matches
+from functools import cached_property
 from pathlib import Path
 from typing import Any, Self
 
@@ -93,7 +94,12 @@ class TableSearch(tables.TableSearch):
     """A search that returns the classes of this module."""
 
     def __init__(self, tree: FileTree, choices: Choices) -> None:
-        super().__init__(tree, choices, lambda: ImageIndex(tree.root, match_layout(tree, choices.layout)))
+        super().__init__(tree, choices, ImageIndex(tree.root, {path: {} for path in tree.images}))
+
+    @cached_property
+    def index(self) -> ImageIndex:
+        """The images that a table may name. Raises DataError."""
+        return ImageIndex(self.tree.root, match_layout(self.tree, self.choices.layout))
 
     def open(self, file: Path) -> Columns | None:
         """The columns of a table; None if none names images. Raises DataError."""

@@ -36,7 +36,7 @@ def table_findings(recipe: Recipe, files: Files) -> Iterator[Finding]:
         return
     used = _used_tables(recipe)
     joined = (field.table for field in files.columns if field.column and is_file(field.table))
-    long = (own.sheet.file for family in files.families for own, _ in family.members if len(own.whole.rows) > 5)
+    long = (sheet.file for family in files.families for sheet in family.sheets if len(sheet.rows) > 5)
     yield from _unused({*_tables_in(files.tree), *files.side_tables, *joined, *long}, used)
     yield from unused_lists(files.tree, used)
     if used and recipe.root:  # without a root, a table's own files are read

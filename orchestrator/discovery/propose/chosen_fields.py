@@ -5,7 +5,6 @@ from pathlib import Path
 from typing import NamedTuple
 
 from quorate.orchestrator.discovery.options import Option
-from quorate.orchestrator.discovery.propose.column_fields import full_name
 from quorate.orchestrator.discovery.propose.fields import ColumnField, Field
 from quorate.orchestrator.discovery.propose.files import Files
 from quorate.orchestrator.discovery.propose.tables import JOINED_NAME
@@ -121,8 +120,7 @@ class ChosenFields:
         return min(columns, key=lambda field: field.table not in of_classes, default=None)
 
     def _called(self, name: str, columns: Sequence[ColumnField]) -> list[ColumnField]:
-        root = self._files.tree.root
-        return [field for field in columns if plain(name) in (plain(field.title), plain(full_name(field, root)))]
+        return [field for field in columns if plain(name) in (plain(field.title), plain(field.full_name))]
 
     def _known(self, name: str) -> Field:
         if found := self._field(name):

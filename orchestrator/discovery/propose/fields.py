@@ -103,6 +103,11 @@ class ColumnField(Field):
         """Its title or number; empty if the field is the name of the table or list."""
         return self.source.title
 
+    @property
+    def full_name(self) -> str:
+        """Its title with the name of its table: `labels.csv:grade`."""
+        return f"{self.source.table}:{self.title}" if self.column else self.title
+
 
 class PathFields:
     """The fields in some relative paths with forward slashes."""

@@ -10,14 +10,12 @@ from typing import TypeVar
 
 from quorate.infra.file_status import exists, is_dir, is_file
 from quorate.infra.formats import json_tables
-from quorate.orchestrator.discovery.propose.column_fields import column_fields, with_clear_names
 from quorate.orchestrator.discovery.propose.fields import ColumnField, Field, PathFields
 from quorate.orchestrator.discovery.propose.given_table import images_folder, table_family
 from quorate.orchestrator.discovery.propose.huggingface import is_huggingface
 from quorate.orchestrator.discovery.propose.joined_fields import JoinedFields
 from quorate.orchestrator.discovery.propose.listed_columns import listed_columns
 from quorate.orchestrator.discovery.propose.masks import find_masks, masks_among
-from quorate.orchestrator.discovery.propose.sheets import shape
 from quorate.orchestrator.discovery.propose.tables import JOINED_NAME, TABLE_NAME, Family, TableSearch, tables_among
 from quorate.orchestrator.discovery.reading import Choices
 from quorate.schemas.errors import DataError
@@ -25,7 +23,6 @@ from quorate.workers.data._opened_once import remembered
 from quorate.workers.data.images import Images
 from quorate.workers.data.reading.file_tree import FileTree, folder_entries, list_files
 from quorate.workers.data.reading.image_index import ImageIndex
-from quorate.workers.data.reading.layouts import match_layout
 from quorate.workers.data.reading.path_patterns import has_fields
 from quorate.workers.data.reading.recipe import Recipe
 
@@ -34,28 +31,19 @@ AnyField = TypeVar("AnyField", bound=Field)
 MOST_SIDE_TABLES = 20
 """Tables in and beside the folder whose columns are fields, even if they have no labels."""
 
-ANY_SIZE, SIZE_PER_IMAGE = 500_000, 500
-"""Bytes. A larger file is probably a log, so a join is looked for only if the user names it."""
-
-MOST_JOINED = 30
-"""Further tables, lists and JSON files for which a join is looked for."""
-
 
 class _Listing:
     """What does not depend on the roles, so that a question and its answers can share it. Raises DataError."""
 
     def __init__(self, source: Path, is_table: bool, choices: Choices) -> None:
         root = choices.root or images_folder(source, choices.encoding) if is_table else source
-        tree, self._layout = list_files(root, choices.exclude), choices.layout
+        tree = list_files(root, choices.exclude)
         self.is_huggingface = not (is_table or choices.layout) and is_huggingface(tree)
         self.masks = [] if self.is_huggingface else find_masks(tree.root, tree.images)
         self.masked = masks_among(tree.images, self.masks)
         masked = set(self.masked)
         self.tree = replace(tree, images=[path for path in tree.images if path not in masked])
-
-    @cached_property
-    def index(self) -> ImageIndex:
-        return ImageIndex(self.tree.root, match_layout(self.tree, self._layout), any_extension=True)
+        self.index = ImageIndex(tree.root, {path: {} for path in self.tree.images}, any_extension=True)
 
 
 @remembered
@@ -77,7 +65,7 @@ class Files:
         listing = _listed((source, self.is_table, replace(choices, columns={}, classes={}, roles={})))
         self.tree, self.masks, self.masked = listing.tree, listing.masks, listing.masked
         self.is_huggingface = listing.is_huggingface
-        self.tables = TableSearch(self.tree, choices, lambda: listing.index)
+        self.tables = TableSearch(self.tree, choices, listing.index)
 
     @cached_property
     def families(self) -> list[Family]:
@@ -91,9 +79,8 @@ class Files:
     @cached_property
     def side_tables(self) -> list[Path]:
         """The tables in the tree, and those beside its root."""
-        return [path for path in self._all_tables if path.suffix.lower() not in (".txt", *json_tables.SUFFIXES)][
-            :MOST_SIDE_TABLES
-        ]
+        tables = [path for path in self._all_tables if path.suffix.lower() not in (".txt", *json_tables.SUFFIXES)]
+        return tables[:MOST_SIDE_TABLES]
 
     @cached_property
     def _all_tables(self) -> list[Path]:
@@ -114,24 +101,19 @@ class Files:
         return PathFields(self.tree.images)
 
     @cached_property
-    def _direct_columns(self) -> list[ColumnField]:
-        return column_fields(self.tables, self.families, self.side_tables)
-
-    @cached_property
     def joined(self) -> JoinedFields:
         """Knows how each table is joined to the images. Raises DataError."""
-        return JoinedFields(self.tree, self.paths, self._direct_columns, self.choices)
+        others = map(self.tables.side_table, self._without_labels(self.side_tables))
+        return JoinedFields(self.tables, [*self.families, *filter(None, others)], self.paths)
+
+    def _without_labels(self, tables: Sequence[Path]) -> list[Path]:
+        with_labels = {sheet.file for family in self.families for sheet in family.sheets}
+        return [file for file in tables if file not in with_labels]
 
     @cached_property
     def columns(self) -> list[ColumnField]:
         """The columns of all tables that can be joined to the images. Raises DataError."""
-        direct = self._direct_columns
-        known = {field.table for field in direct} | {own.sheet.file for f in self.families for own, _ in f.members}
-        largest = ANY_SIZE + SIZE_PER_IMAGE * len(self.tree.images)
-        others = [file for file in self._all_tables if file not in known and file.stat().st_size <= largest]
-        alike = {shape(str(file)): file for file in reversed(others)}.values()
-        others.sort(key=lambda file: file not in alike)
-        return with_clear_names([*direct, *self.joined.fields(others[:MOST_JOINED])], self.tree.root)
+        return self.joined.fields(self._without_labels(self._all_tables))
 
     @cached_property
     def fields(self) -> list[Field]:

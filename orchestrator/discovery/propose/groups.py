@@ -83,7 +83,7 @@ def _names_groups(column: ColumnField) -> bool:
 def _fits_by_chance(column: ColumnField, names: Sequence[str]) -> bool:
     """Whether a table names some images only by numbers. Any column of numbers fits `1.png`."""
     if column.family:
-        sheet = column.family.members[0][0].whole
+        sheet = column.family.sheets[0]
         return sheet.values(sheet.path)[0].isdecimal()
     return "".join(names).replace(" ", "").isdecimal()
 

@@ -1,4 +1,4 @@
-"""The fields of lists, and of tables that name no images themselves, but patients, ids or numbers of classes."""
+"""The fields that tables and lists give the images. Their rows name images, patients, ids or numbers of classes."""
 
 import re
 from collections.abc import Iterator, Sequence
@@ -11,20 +11,27 @@ from posixpath import basename, dirname
 
 from quorate.orchestrator.discovery.propose.fields import ColumnField, PathFields, below
 from quorate.orchestrator.discovery.propose.join_search import MOST_KEYS, JoinSearch
-from quorate.orchestrator.discovery.propose.sheets import sample
+from quorate.orchestrator.discovery.propose.sheets import sample, shape
 from quorate.orchestrator.discovery.propose.table_patterns import split_patterns
-from quorate.orchestrator.discovery.reading import Choices
+from quorate.orchestrator.discovery.propose.table_rows import images_of
+from quorate.orchestrator.discovery.propose.tables import Family, TableSearch
 from quorate.schemas.errors import DataError
 from quorate.workers.data.reading.field_values import FieldValues
 from quorate.workers.data.reading.fields import Column
-from quorate.workers.data.reading.file_tree import FileTree
 from quorate.workers.data.reading.image_index import ImageIndex
 from quorate.workers.data.reading.join import key_of
 from quorate.workers.data.reading.layouts import matching_files
 from quorate.workers.data.reading.part_names import part_named, parts_of, parts_within
+from quorate.workers.data.reading.path_fields import PATH_FIELD
 from quorate.workers.data.reading.path_patterns import Exclusions
 from quorate.workers.data.reading.recipe import Recipe, needed_tables
 from quorate.workers.data.reading.tables import Join, column_indices, plain
+
+ANY_SIZE, SIZE_PER_IMAGE = 500_000, 500
+"""Bytes. A larger file is probably a log, so a join is looked for only if the user names it."""
+
+MOST_JOINED = 30
+"""Further tables, lists and JSON files for which a join is looked for."""
 
 FIRST_TABLES = 6
 """The tables of a pattern that show how all are joined."""
@@ -37,26 +44,28 @@ STARTS_WITH_PART = re.compile(r"(.*/)?\{split\}[^/]*(\.\w+)")
 
 
 class JoinedFields:
-    """Joins further tables to the images of a tree. known: the columns of the tables that name the images.
+    """Joins tables to the images. families: those that are open already, and whose rows name images.
 
     problems: why tables that fit the images cannot be read.
     """
 
-    def __init__(self, tree: FileTree, paths: PathFields, known: Sequence[ColumnField], choices: Choices) -> None:
-        self._tree, self._paths = tree, paths
-        self._search = partial(JoinSearch, encoding=choices.encoding, key=choices.columns.get("path"))
-        self._index = ImageIndex(tree.root, {path: {} for path in tree.images}, any_extension=True)
+    def __init__(self, tables: TableSearch, families: Sequence[Family], paths: PathFields) -> None:
+        self._tree, self._index, self._paths = tables.tree, tables.all_images, paths
+        self._search = partial(JoinSearch, encoding=tables.choices.encoding, key=tables.choices.columns.get("path"))
+        self._exclusions = Exclusions(tables.choices.exclude)
+        self._known = [field for family in families for field in _of_family(family, tables)]
         self.problems: list[DataError] = []
-        self._known = list(known)
-        self._exclusions = Exclusions(choices.exclude)
-        joins = {below(field.table, tree.root): field.join for field in known}
+        joins = {field.source.table: field.join for field in self._known}
         self.joins = {table: self._without_excluded(table, join) for table, join in joins.items()}
-        self.values = FieldValues(ImageIndex(tree.root, self._index.images), self.joins)
+        self.values = FieldValues(ImageIndex(self._tree.root, self._index.images), self.joins)
 
     def fields(self, files: Sequence[Path]) -> list[ColumnField]:
-        """The fields of those of the files that can be joined, and of all tables that give a split together."""
+        """The fields of the families, of tables that give a split together, and of those files that can be joined."""
+        largest, known = ANY_SIZE + SIZE_PER_IMAGE * len(self._tree.images), {field.table for field in self._known}
+        files = [file for file in files if file not in known and file.stat().st_size <= largest]
+        first_of_kind = {shape(str(file)): file for file in reversed(files)}.values()
         searches, found = {}, list[ColumnField]()
-        for file in files:
+        for file in sorted(files, key=lambda file: file not in first_of_kind)[:MOST_JOINED]:
             with suppress(DataError):
                 searches[below(file, self._tree.root)] = self._search(file)
         for table, search in searches.items():
@@ -65,7 +74,7 @@ class JoinedFields:
             for table, search in searches.items():
                 if table not in self.joins:
                     found += self._of_table(table, self._to_fields(table, search, [*self._known, *found]))
-        return [*self._of_splits([*self._known, *found]), *found]
+        return _with_clear_names([*self._known, *self._of_splits([*self._known, *found]), *found])
 
     def of_pattern(self, pattern: str) -> list[ColumnField]:
         """The fields of the tables that a user names: first that of their names. Raises DataError."""
@@ -147,10 +156,8 @@ class JoinedFields:
                     most = max(most, whole.counts.total())
                     tables = {whole.table, *files}
                     largest = max((f.counts.total() for f in single if f.table in tables and f.column), default=0)
-                    yield from (
-                        whole,
-                        *(field for field in columns if field.counts.total() > largest and pattern not in known),
-                    )
+                    yield whole
+                    yield from (own for own in columns if own.counts.total() > largest and pattern not in known)
 
     def _columns(self, table: str) -> list[ColumnField]:
         header = self.values.table(table).header[:MOST_COLUMNS]
@@ -164,3 +171,30 @@ class JoinedFields:
     def _field(self, table: str, column: str) -> ColumnField:
         source, name = Column(table, column), column or table
         return ColumnField(name, self.values.of(source), source, name, self._tree.root / table, self.joins[table])
+
+
+def _of_family(family: Family, search: TableSearch) -> Iterator[ColumnField]:
+    """The columns of a family. Unlike a join, it gives a value even if rows disagree or fit two folders."""
+    images = [images_of(columns, fields, search.index) for columns, fields in family.members]
+    widest = max(family.sheets, key=lambda sheet: len(sheet.header))
+    places = {family.column(widest, i): name for i, name in enumerate(widest.header) if name and i != widest.path}
+    table, join = below(family.file, search.tree.root), family.join()
+    for column, name in (places | {name: name for name in family.flags}).items():
+        cells: dict[str, str] = {}
+        for sheet, paths in zip(family.sheets, images, strict=True):
+            with suppress(DataError):  # this table has fewer columns
+                cells.update(zip(paths, sheet.values(sheet.index_of(column if join.header else name)), strict=True))
+        values = [cells.get(path, "") for path in search.tree.images]
+        title = name if join.header else column
+        yield ColumnField(title, values, Column(table, column), title, family.file, join, family, all(cells.values()))
+
+
+def _with_clear_names(fields: Sequence[ColumnField]) -> list[ColumnField]:
+    """The columns, each with the name of its table if an earlier field has its title."""
+    first = {plain(field.title): field.table for field in reversed(fields)}
+    return [
+        field
+        if first[plain(field.title)] == field.table and not PATH_FIELD.fullmatch(field.title)
+        else replace(field, name=field.full_name)
+        for field in fields
+    ]

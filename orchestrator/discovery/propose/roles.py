@@ -58,8 +58,8 @@ class Roles:
             return None
         if len(columns) == 1:
             return None if family.lacks_somewhere(columns[0].title) else family
-        titles, sheets = {field.title for field in columns}, [own.whole for own, _ in family.members]
-        cells = [sheet.values(i) for sheet in sheets for i, title in enumerate(sheet.header) if title in titles]
+        titles = {field.title for field in columns}
+        cells = [sheet.values(i) for sheet in family.sheets for i, title in enumerate(sheet.header) if title in titles]
         return family if cells and all(map(are_flags, cells)) else None
 
     def of_table(self, family: Family) -> Reading:

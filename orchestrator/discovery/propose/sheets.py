@@ -50,6 +50,7 @@ class Sheet:
     rival: int | None = None
     folders: tuple[str, ...] = ()
     has_other_extensions: bool = False
+    encoding: str | None = None
 
     def values(self, column: int) -> list[str]:
         """The cells of a column."""
@@ -94,7 +95,8 @@ def read_sheet(file: Path, index: ImageIndex, encoding: str | None, path: str | 
     header = next((cells for cells in above if _is_as_wide(cells, first)), None)
     header = None if header and _is_like_a_row(header, first, index) else header
     body = list(dropwhile(lambda cells: cells != header, rows))[1:] if header else rows
-    sheet = Sheet(file, header or [str(i + 1) for i in range(len(first))], body, has_header=bool(header))
+    titles = header or [str(i + 1) for i in range(len(first))]
+    sheet = Sheet(file, titles, body, has_header=bool(header), encoding=encoding)
     columns = [sheet.index_of(path)] if path else [i for i, name in enumerate(sheet.header) if name]
     scores = {column: _path_score(sheet, column, index) for column in columns}
     best = max(scores, key=scores.__getitem__)

@@ -2,13 +2,15 @@
 
 import re
 from collections import Counter
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from functools import cached_property
 from pathlib import Path
 from posixpath import basename, splitext
 from typing import NamedTuple
 
+from quorate.infra.formats.tables import WrongEncoding
 from quorate.orchestrator.discovery.propose.columns import ROLE_NAMES, Columns, divide_alike
 from quorate.orchestrator.discovery.propose.levels import Level, layout_of, levels_of, role
 from quorate.orchestrator.discovery.propose.sheets import Sheet, read_sheet, shape
@@ -53,6 +55,11 @@ class Family(NamedTuple):
     skipped: Sequence[str] = ()
 
     @property
+    def sheets(self) -> list[Sheet]:
+        """The tables with all their rows."""
+        return [columns.whole for columns, _ in self.members]
+
+    @property
     def flags(self) -> list[str]:
         """The columns with 0 or 1 for one class each. A table may lack some of them."""
         return list(dict.fromkeys(name for columns, _ in self.members for name in columns.flags))
@@ -62,30 +69,29 @@ class Family(NamedTuple):
         if not sheet.has_header:
             return f"column{place + 1}"
         title = sheet.header[place]
-        is_shared = all(plain(title) in map(plain, columns.whole.header) for columns, _ in self.members)
+        is_shared = all(plain(title) in map(plain, own.header) for own in self.sheets)
         return title if is_shared or title in self.flags else str(place + 1)
 
-    def join(self, encoding: str | None) -> Join:
+    def join(self) -> Join:
         """How the rows of the tables name their images."""
-        sheets = [columns.whole for columns, _ in self.members]
+        sheets = self.sheets
         return Join(
             key=(*max(sheet.folders for sheet in sheets), self.column(sheets[0], sheets[0].path)),
             header=sheets[0].has_header,
-            encoding=encoding,
+            encoding=sheets[0].encoding,
             skip_tables=tuple(self.skipped),
             any_extension=any(sheet.has_other_extensions for sheet in sheets),
         )
 
     def lacks_somewhere(self, flag: str) -> bool:
         """Whether this is one of these columns, and a table lacks it."""
-        headers = (map(plain, columns.whole.header) for columns, _ in self.members)
+        headers = (map(plain, own.header) for own in self.sheets)
         return flag in self.flags and any(plain(flag) not in header for header in headers)
 
     @property
     def has_labels_with_spaces(self) -> bool:
         """Whether some lines of `path label` have further words. A few short lines only lack a third cell."""
-        sheets = (columns.whole for columns, _ in self.members if not columns.whole.has_header)
-        lengths = [list(map(len, sheet.rows)) for sheet in sheets if sheet.file.suffix != ".csv"]
+        lengths = [list(map(len, own.rows)) for own in self.sheets if not own.has_header and own.file.suffix != ".csv"]
         uneven = (own for own in lengths if min(own) == 2 < max(own))
         return any(own[0] < max(own) or 4 * own.count(2) > len(own) for own in uneven)
 
@@ -93,32 +99,41 @@ class Family(NamedTuple):
 class TableSearch:
     """Finds the tables that name the images of a tree. problems: why files could not be read as tables."""
 
-    def __init__(self, tree: FileTree, choices: Choices, index: Callable[[], ImageIndex] | None = None) -> None:
-        self.tree, self.choices, self._shared_index = tree, choices, index
+    def __init__(self, tree: FileTree, choices: Choices, index: ImageIndex) -> None:
+        self.tree, self.choices, self.all_images = tree, choices, index
         self.problems: list[DataError] = []
         self._opened: dict[Path, Columns | None] = {}
 
     @cached_property
     def index(self) -> ImageIndex:
-        """The images that a table may name. Raises DataError."""
-        if self._shared_index:
-            return self._shared_index()
-        return ImageIndex(self.tree.root, match_layout(self.tree, self.choices.layout))
+        """The images that a table of labels may name: those in the user's layout. Raises DataError."""
+        if not self.choices.layout:
+            return self.all_images
+        return ImageIndex(self.tree.root, match_layout(self.tree, self.choices.layout), any_extension=True)
 
     def families(self) -> list[Family]:
         """The tables in the tree that may have labels."""
         tables, found = self._open_all(), []
         while tables:
             found.append(family := self._largest_family(tables))
-            members = {columns.sheet.file for columns, _ in family.members}
+            members = {sheet.file for sheet in family.sheets}
             tables = {path: columns for path, columns in tables.items() if columns.sheet.file not in members}
         return found
+
+    def side_table(self, file: Path) -> Family | None:
+        """A table without labels, if it names images. If it is not UTF-8, any encoding keeps its ids apart."""
+        columns = None
+        with suppress(DataError):
+            try:
+                columns = self.open(file)
+            except WrongEncoding:
+                columns = self._read(file, self.choices.encoding or "latin-1")
+        return Family(file, [(columns, {})]) if columns else None
 
     def open(self, file: Path) -> Columns | None:
         """The columns of a table; None if none names images. Raises DataError."""
         if file not in self._opened:
-            sheet = read_sheet(file, self.index, self.choices.encoding, self.choices.columns.get("path"))
-            self._opened[file] = Columns(sheet, self.choices.columns) if sheet else None
+            self._opened[file] = self._read(file, self.choices.encoding)
         return self._opened[file]
 
     def reading(self, file: Path, tables: Sequence[tuple[Columns, Fields]], skipped: Sequence[str] = ()) -> Reading:
@@ -138,9 +153,13 @@ class TableSearch:
             question=next((row.question(file) for row in rows if row.rival), None) or first.question(),
         )
 
+    def _read(self, file: Path, encoding: str | None) -> Columns | None:
+        sheet = read_sheet(file, self.index, encoding, self.choices.columns.get("path"))
+        return Columns(sheet, self.choices.columns) if sheet else None
+
     def _recipe(self, family: Family) -> Recipe:
         first = family.members[0][0]
-        recipe = Recipe(family.file, tables={MAIN: family.join(self.choices.encoding)}, separator=first.separator)
+        recipe = Recipe(family.file, tables={MAIN: family.join()}, separator=first.separator)
         for key, place in first.roles.items():
             if key != "path":
                 recipe = recipe.with_role(ROLE_OF.get(key, key), Column(MAIN, family.column(first.sheet, place)))
