@@ -51,7 +51,7 @@ IN_OTHER_FOLDERS = (
         "quorate.orchestrator.discovery",
         "orchestrator.discovery.propose",
         "chosen_fields fields files groups join_search joined_fields layout_roles levels listed_columns "
-        "masks other_files renames roles sheets table_patterns table_rows",
+        "masks renames roles sheets table_rows",
     ),
     (
         "quorate.orchestrator.discovery",
@@ -178,11 +178,14 @@ MOVED = {
     "quorate.orchestrator.discovery.labelled": "orchestrator.use.labelled.source",
     "quorate.orchestrator.discovery.numbering": "orchestrator.discovery.doubts",
     "quorate.orchestrator.discovery.option_hints": "orchestrator.discovery.options",
+    "quorate.orchestrator.discovery.other_files": "orchestrator.discovery.propose.files",
     "quorate.orchestrator.discovery.search": "compat.discovery orchestrator.discovery.propose.search",
     "quorate.orchestrator.discovery.side_tables": "orchestrator.discovery.propose.joined_fields "
     "orchestrator.discovery.propose.sheets",
     "quorate.orchestrator.discovery.split_lists": "compat.discovery orchestrator.discovery.propose.split_lists",
     "quorate.orchestrator.discovery.summary": "compat.summary orchestrator.discovery.show.summary",
+    "quorate.orchestrator.discovery.table_patterns": "orchestrator.discovery.propose.tables "
+    "orchestrator.discovery.propose.joined_fields",
     "quorate.orchestrator.discovery.tables": "compat.discovery orchestrator.discovery.propose.tables",
     "quorate.orchestrator.engine.tasks": "orchestrator.engine.task_state",
     "quorate.orchestrator.experiment.plugins": "orchestrator.experiment.plugin_list",

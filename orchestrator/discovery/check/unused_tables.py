@@ -8,8 +8,7 @@ from itertools import chain
 from pathlib import Path
 
 from quorate.infra.file_status import is_file
-from quorate.orchestrator.discovery.propose.files import Files
-from quorate.orchestrator.discovery.propose.other_files import tables_of_other_files
+from quorate.orchestrator.discovery.propose.files import Files, tables_of_other_files
 from quorate.orchestrator.discovery.propose.sheets import shape
 from quorate.orchestrator.discovery.propose.split_lists import unused_lists
 from quorate.orchestrator.discovery.propose.tables import TABLE_NAME, without_side_files

@@ -4,8 +4,7 @@ from collections.abc import Sequence
 
 from quorate.orchestrator.discovery.options import Answer, Option
 from quorate.orchestrator.discovery.propose.fields import ColumnField, Field
-from quorate.orchestrator.discovery.propose.files import Files
-from quorate.orchestrator.discovery.propose.other_files import tables_of_other_files
+from quorate.orchestrator.discovery.propose.files import Files, tables_of_other_files
 from quorate.orchestrator.formatting import plain
 from quorate.schemas.validation_errors import shorten
 from quorate.workers.data.reading.part_names import parts_within

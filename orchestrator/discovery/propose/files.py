@@ -16,6 +16,7 @@ from quorate.orchestrator.discovery.propose.huggingface import is_huggingface
 from quorate.orchestrator.discovery.propose.joined_fields import JoinedFields
 from quorate.orchestrator.discovery.propose.listed_columns import listed_columns
 from quorate.orchestrator.discovery.propose.masks import find_masks, masks_among
+from quorate.orchestrator.discovery.propose.table_rows import other_file
 from quorate.orchestrator.discovery.propose.tables import JOINED_NAME, TABLE_NAME, Family, TableSearch, tables_among
 from quorate.orchestrator.discovery.reading import Choices
 from quorate.schemas.errors import DataError
@@ -136,3 +137,17 @@ class Files:
     @cached_property
     def _places(self) -> dict[str, int]:
         return {path: place for place, path in enumerate(self.tree.images)}
+
+
+def tables_of_other_files(fields: Iterable[Field], files: Files) -> dict[Path, str]:
+    """Those tables of some fields that list other files, each with a sentence that says so.
+
+    The images may be resized versions of those files, so such a table can still be chosen.
+    """
+    families = {own.table: own.family for own in fields if isinstance(own, ColumnField) and own.family}
+    return {
+        sheet.file: f"{sheet.file.name} lists other files with the same names, such as {example}"
+        for family in families.values()
+        for sheet in family.sheets
+        if (example := other_file(sheet, files.tables.index))
+    }

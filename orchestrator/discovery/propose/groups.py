@@ -9,9 +9,8 @@ from dataclasses import replace
 
 from quorate.orchestrator.discovery.options import Option
 from quorate.orchestrator.discovery.propose.fields import UNIQUE, ColumnField
-from quorate.orchestrator.discovery.propose.files import Files
+from quorate.orchestrator.discovery.propose.files import Files, tables_of_other_files
 from quorate.orchestrator.discovery.propose.levels import VERSIONS
-from quorate.orchestrator.discovery.propose.other_files import tables_of_other_files
 from quorate.orchestrator.discovery.propose.sheets import sample
 from quorate.orchestrator.discovery.reading import Reading
 from quorate.workers.data.findings import Finding

@@ -12,7 +12,6 @@ from posixpath import basename, dirname
 from quorate.orchestrator.discovery.propose.fields import ColumnField, PathFields, below
 from quorate.orchestrator.discovery.propose.join_search import MOST_KEYS, JoinSearch
 from quorate.orchestrator.discovery.propose.sheets import sample, shape
-from quorate.orchestrator.discovery.propose.table_patterns import split_patterns
 from quorate.orchestrator.discovery.propose.table_rows import images_of
 from quorate.orchestrator.discovery.propose.tables import Family, TableSearch
 from quorate.schemas.errors import DataError
@@ -21,9 +20,9 @@ from quorate.workers.data.reading.fields import Column
 from quorate.workers.data.reading.image_index import ImageIndex
 from quorate.workers.data.reading.join import key_of
 from quorate.workers.data.reading.layouts import matching_files
-from quorate.workers.data.reading.part_names import part_named, parts_of, parts_within
+from quorate.workers.data.reading.part_names import PART_WORD, part_named, parts_of, parts_within
 from quorate.workers.data.reading.path_fields import PATH_FIELD
-from quorate.workers.data.reading.path_patterns import Exclusions
+from quorate.workers.data.reading.path_patterns import Exclusions, has_fields, literal
 from quorate.workers.data.reading.recipe import Recipe, needed_tables
 from quorate.workers.data.reading.tables import Join, column_indices, plain
 
@@ -198,3 +197,12 @@ def _with_clear_names(fields: Sequence[ColumnField]) -> list[ColumnField]:
         else replace(field, name=field.full_name)
         for field in fields
     ]
+
+
+def split_patterns(table: str) -> list[str]:
+    """The path with `{split}` for each word such as `train` in turn, and for all. It may be part of a longer name."""
+    if has_fields(table):
+        return [table] if "{split}" in table else []
+    text = literal(table)
+    single = [f"{text[: word.start()]}{{split}}{text[word.end() :]}" for word in PART_WORD.finditer(text)]
+    return [*single, PART_WORD.sub("{split}", text)] if single else []

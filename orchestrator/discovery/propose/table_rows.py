@@ -11,7 +11,8 @@ from posixpath import dirname
 
 from quorate.orchestrator.discovery.options import Answer, Option, Question
 from quorate.orchestrator.discovery.propose.columns import Columns
-from quorate.orchestrator.discovery.propose.sheets import Sheet
+from quorate.orchestrator.discovery.propose.sheets import Sheet, sample
+from quorate.orchestrator.discovery.twins import are_same
 from quorate.schemas.errors import DataError
 from quorate.workers.data.images import Part
 from quorate.workers.data.reading.image_index import ImageIndex
@@ -98,3 +99,14 @@ def _candidates(cells: Sequence[str], folder: str, index: ImageIndex) -> Iterato
 def parts_in(path: str) -> set[Part]:
     """The parts of a split that the words of a path name."""
     return {part for word in re.split(r"[\W_]+", path) if (part := part_named(word))}
+
+
+def other_file(sheet: Sheet, index: ImageIndex) -> str:
+    """An example if most rows fit an image only by name, because their paths lead to other files; else empty."""
+    paths, others = TablePaths(sheet.file.parent), []
+    cells = [cell for cell in sample(sheet.values(sheet.path)) if cell and index.named(cell)]
+    for cell in cells:
+        listed, images = paths.find(cell), [index.root / path for path in index.named(cell)]
+        if listed not in images and os.path.isfile(listed) and not any(are_same(listed, own) for own in images):
+            others.append(cell)
+    return others[0] if 2 * len(others) > len(cells) else ""

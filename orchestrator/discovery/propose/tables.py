@@ -2,7 +2,7 @@
 
 import re
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import cached_property
@@ -14,7 +14,6 @@ from quorate.infra.formats.tables import WrongEncoding
 from quorate.orchestrator.discovery.propose.columns import ROLE_NAMES, Columns, divide_alike
 from quorate.orchestrator.discovery.propose.levels import Level, layout_of, levels_of, role
 from quorate.orchestrator.discovery.propose.sheets import Sheet, read_sheet, shape
-from quorate.orchestrator.discovery.propose.table_patterns import table_patterns
 from quorate.orchestrator.discovery.propose.table_rows import Row, parts_in, rows_of
 from quorate.orchestrator.discovery.reading import Choices, Reading
 from quorate.schemas.errors import DataError
@@ -23,8 +22,8 @@ from quorate.workers.data.reading.file_tree import FileTree
 from quorate.workers.data.reading.image_index import ImageIndex
 from quorate.workers.data.reading.layouts import match_layout, matching_files
 from quorate.workers.data.reading.old_keys import ROLE_OF
-from quorate.workers.data.reading.part_names import part_named
-from quorate.workers.data.reading.path_patterns import Fields, PathPattern
+from quorate.workers.data.reading.part_names import PART_NAME, part_named
+from quorate.workers.data.reading.path_patterns import Fields, PathPattern, literal
 from quorate.workers.data.reading.recipe import Recipe
 from quorate.workers.data.reading.tables import Join, plain
 
@@ -33,6 +32,9 @@ JOINED_NAME = re.compile(rf"{TABLE_NAME.pattern}|.*\.jsonl?", re.IGNORECASE)
 NOT_LABELS = re.compile(r"submission|predictions?|readme|licen[sc]e|requirements", re.IGNORECASE)
 CLEAR_LABEL = re.compile(r"label|class|diagnosis|dx|target", re.IGNORECASE)
 """With such a word in its name, a column overrules folders that could be classes."""
+
+_word = r"(?i)(?<![^\W_])(?:{})(?![^\W_])".format
+"""A regular expression that finds another only as a whole word."""
 
 MOST_TABLES = 200
 """Files that are tried as tables, the highest in the tree first."""
@@ -270,3 +272,13 @@ def _score(columns: Columns, rows: Sequence[Row], levels: Sequence[Level], *, ha
         return 1.0 if has_fields or columns.roles.keys() & {"group", "split", "client", "domain"} else -1.0
     is_named = "label" in columns.roles and CLEAR_LABEL.search(columns.sheet.header[columns.roles["label"]])
     return 1.0 if is_named else -1.0
+
+
+def table_patterns(table: str, folders: Collection[str]) -> Iterator[str]:
+    """The path of a table with `{split}` for a part's name in it, with `{owner}` for a folder's name, or both."""
+    with_split = re.sub(_word(PART_NAME), "{split}", literal(table))
+    yield with_split
+    folder, slash, name = literal(table).rpartition("/")
+    yield folder + slash + re.sub(_word(PART_NAME), "{split}", name)
+    for name in sorted(name for name in folders if name.lower() in table.lower() and not part_named(name)):
+        yield from (re.sub(_word(re.escape(name)), "{owner}", text) for text in (literal(table), with_split))
