@@ -156,10 +156,8 @@ class PathFields:
         """Whether most values are a few characters out of a random id."""
         if field.level != FILE_NAME or field.span == WHOLE_NAME:
             return False
-        step = len(field.values) // SAMPLE + 1
-        pairs = [
-            (stem(path[-1]), value) for path, value in zip(self.values.paths[::step], field.values[::step], strict=True)
-        ]
+        names = (stem(path[-1]) for path in sample(self.values.paths, SAMPLE))
+        pairs = list(zip(names, sample(field.values, SAMPLE), strict=True))
         return 2 * sum(len(value) < 8 and value not in HASH.sub("", name) for name, value in pairs) > len(pairs)
 
     def _first_number_and_word(self) -> list[Place]:

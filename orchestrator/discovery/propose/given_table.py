@@ -1,8 +1,6 @@
 """The reading of a table that the user has named, wherever its images are."""
 
-import ntpath
 import os
-from collections.abc import Sequence
 from pathlib import Path
 
 from quorate.infra.formats.tables import WITH_SPACES, open_table
@@ -44,16 +42,14 @@ def _folders_in(file: Path, encoding: str | None) -> list[Path]:
     def is_image(cell: str) -> bool:
         return bool(cell) and image_files.is_image(paths.find(cell))
 
-    def fit(cells: Sequence[str]) -> int:
-        return any(map(is_image, cells))
-
-    table = open_table(file, fit, encoding, separators=WITH_SPACES)
+    table = open_table(file, lambda cells: any(map(is_image, cells)), encoding, separators=WITH_SPACES)
     rows = [cells for _, cells in table.rows(table.top)]
     column = next((i for cells in rows[:1] for i, cell in enumerate(cells) if is_image(cell)), None)
     if column is None:
         return []
     named = (cell for cells in rows for cell in cells[column : column + 1] if cell)
-    folders = {paths.find(cell).parent for cell in {ntpath.dirname(cell): cell for cell in named}.values()}
+    by_folder = {cell.replace("\\", "/").rpartition("/")[0]: cell for cell in named}
+    folders = {paths.find(cell).parent for cell in by_folder.values()}
     return [folder for folder in folders if os.path.isdir(folder)]
 
 

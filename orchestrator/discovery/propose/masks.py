@@ -82,9 +82,9 @@ def _by_word(keys: dict[str, str]) -> Iterator[Guess]:
 def _by_extension(keys: dict[str, str]) -> Iterator[Guess]:
     """`7.png` for `7.jpg` in the same folder."""
     for extension in LOSSLESS:
-        others = {path.rpartition(".")[0] for path in keys if not path.lower().endswith(extension)}
-        own = (path for path in keys if path.lower().endswith(extension))
-        yield [f"*{extension}"], {path: keys[path] if path.rpartition(".")[0] in others else "/" for path in own}
+        if own := [path for path in keys if path.lower().endswith(extension)]:
+            others = {path.rpartition(".")[0] for path in keys.keys() - own}
+            yield [f"*{extension}"], {path: keys[path] if path.rpartition(".")[0] in others else "/" for path in own}
 
 
 def _are_masks(root: Path, pairs: dict[str, str], patterns: Sequence[str]) -> bool:

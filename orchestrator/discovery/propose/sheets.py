@@ -7,6 +7,7 @@ from dataclasses import dataclass, replace
 from itertools import dropwhile, filterfalse, islice, takewhile
 from pathlib import Path
 from posixpath import dirname
+from typing import TypeVar
 
 from quorate.infra.formats.tables import WITH_SPACES, Fit, Table, open_table
 from quorate.schemas.errors import DataError
@@ -14,6 +15,8 @@ from quorate.schemas.validation_errors import shorten, suggestion
 from quorate.workers.data.reading.image_index import ImageIndex
 from quorate.workers.data.reading.name_words import stem, words
 from quorate.workers.data.reading.tables import column_indices, plain
+
+T = TypeVar("T")
 
 PATH_NAMES = (re.compile("path|file|image|img|photo|picture"), re.compile("name|id"))
 """Words in the name of the column with the images, the likeliest first."""
@@ -123,7 +126,7 @@ def _with_folders(sheet: Sheet, index: ImageIndex) -> Sheet:
     """If rows repeat a name that several folders have, other cells may name the folder: `train`, or a class."""
     counts = Counter(sheet.values(sheet.path))
     rows = [row for row in sheet.rows if len(row) >= len(sheet.header) and counts[row[sheet.path]] > 1]
-    rows = [row for row in rows[:: len(rows) // SAMPLE + 1] if len(index.named(row[sheet.path])) > 1]
+    rows = [row for row in sample(rows, SAMPLE) if len(index.named(row[sheet.path])) > 1]
 
     def path_of(row: Sequence[str], columns: Sequence[int]) -> str:
         return index.completed(row[sheet.path], [row[i] for i in columns if i < len(row)])
@@ -147,7 +150,7 @@ def _with_late_top(file: Path, encoding: str | None, fit: Fit) -> Table:
     if all(len(cells) < 2 for _, cells in islice(table.rows(table.top), 1)):
         table = open_table(file, len, encoding, separators=WITH_SPACES)
     rows = list(table.rows())
-    return replace(table, top=next((number for number, cells in rows[:: len(rows) // MOST_TRIED + 1] if fit(cells)), 1))
+    return replace(table, top=next((number for number, cells in sample(rows, MOST_TRIED) if fit(cells)), 1))
 
 
 def _below_header(table: Table, index: ImageIndex) -> Table:
@@ -183,10 +186,10 @@ def _path_score(sheet: Sheet, column: int, index: ImageIndex) -> tuple[float, bo
 
 def _images(sheet: Sheet, column: int, index: ImageIndex) -> list[str]:
     """The image that each of some cells names; empty for none."""
-    cells = sheet.values(column)[:: len(sheet.rows) // SAMPLE + 1]
+    cells = sample(sheet.values(column), SAMPLE)
     return [next(iter(index.named(cell)), "") if cell else "" for cell in cells]
 
 
-def sample(texts: Sequence[str]) -> Sequence[str]:
-    """Some of the texts, evenly spread."""
-    return texts[:: len(texts) // SAMPLED_NAMES + 1]
+def sample(items: Sequence[T], most: int = SAMPLED_NAMES) -> Sequence[T]:
+    """Some of the items, evenly spread."""
+    return items[:: len(items) // most + 1]
