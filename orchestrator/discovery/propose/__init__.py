@@ -1,1 +1,9 @@
-"""Step 1: lists the fields of a user's files, and proposes recipes for them. Start reading at `search`."""
+"""Step 1: lists the fields of a user's files, and proposes recipes for them. Start reading at `search`.
+
+files     lists the images without their `masks`, and holds their tables and fields
+folders   proposes layouts; `levels` says what the names of folders suggest
+tables    proposes main tables; `sheets` opens one, `columns` guesses its roles, and `table_rows` finds its images
+fields    the fields of paths; `joined_fields` adds those of tables, whose keys `join_search` finds
+roles     lays the `chosen_fields` of `--role` over the best proposal; `layout_roles` fits its layout to them
+search    ranks the proposals; `split_lists`, `renames` and `groups` then complete the best one
+"""
