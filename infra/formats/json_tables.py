@@ -20,6 +20,9 @@ MOST_COLUMNS = 200
 FEW_SECTIONS = 3
 """A mapping with so few keys, such as train and test, holds further mappings. One with more holds records."""
 
+ALL_CHOICES = ".all_choices"
+"""Ends the name of a further column, which has Label Studio's several choices as its CSV writes them."""
+
 Record = dict[str, str]
 
 
@@ -30,12 +33,23 @@ def as_csv(file: Path, data: bytes) -> bytes:
     except (ValueError, RecursionError) as e:
         raise DataError(f"cannot read {file} as JSON: {e}") from None
     header = list(dict.fromkeys(name for record in records for name in record))
+    header.sort(key=lambda name: name.endswith(ALL_CHOICES))  # the other columns keep their numbers
+    for name in (name for name in header if name.endswith(ALL_CHOICES)):
+        _add_single_choices(records, name)
     if len(header) > MOST_COLUMNS:
         raise DataError(f"{file} would have more than {MOST_COLUMNS} columns", hint="save the labels as a CSV file")
     writer = csv.DictWriter(text := io.StringIO(), header)
     writer.writeheader()
     writer.writerows(records)
     return text.getvalue().encode(errors="replace")
+
+
+def _add_single_choices(records: list[Record], column: str) -> None:
+    """Fill that column for the records with one choice, which Label Studio may write as a plain text."""
+    name = column.removesuffix(ALL_CHOICES)
+    for record in records:
+        if choice := record.get(f"{name}.choices") or record.get(name):
+            record.setdefault(column, json.dumps({"choices": [choice]}, ensure_ascii=False))
 
 
 def _parsed(data: bytes) -> Any:
@@ -75,5 +89,8 @@ def _cells(value: Any, name: str = "") -> Iterator[tuple[str, str]]:
         yield from _cells(value[0], name)
     elif isinstance(value, list) and all(isinstance(item, str) for item in value):
         yield name, " and ".join(sorted(value))
+        if value and name.endswith(".choices"):
+            cell = json.dumps({"choices": sorted(value)}, ensure_ascii=False)
+            yield name.removesuffix(".choices") + ALL_CHOICES, cell
     elif value is not None:
         yield name or "value", value if isinstance(value, str) else json.dumps(value, ensure_ascii=False)

@@ -48,6 +48,8 @@ def test_outputs_and_gradients_are_those_of_the_whole_matrix(
 ) -> None:
     layer.requires_grad_(requires_grad=False)
     weight, draw = layer.get_parameter(name), generator(1)
+    for parameter in layer.parameters():  # they were drawn without a seed
+        parameter.uniform_(-0.4, 0.4, generator=draw)
     up = torch.randn(len(weight), 2, generator=draw, requires_grad=True)
     down = torch.randn(2, weight[0].numel(), generator=draw, requires_grad=True)
     x, found = torch.randn(shape, generator=draw, requires_grad=True), []

@@ -71,7 +71,7 @@ def test_a_label_is_read_before_a_caption_unless_the_caption_is_named(read):
         ("path,cat\na,1\n", {"label_columns": ["cats"]}, "no column 'cats'"),
         ("path,label\na,cat\n", {"columns": {"caption": "text"}}, "no column 'text'"),
         ("path,caption\na,\n", {}, "row 2: no caption"),
-        ("path,caption,split\na,One,train\na,Two,test\n", {}, "row 3: .* another group, domain, owner or split"),
+        ("path,caption,split\na,One,train\na,Two,test\n", {}, "row 3: .* is listed twice"),
         pytest.param(f"path,caption\na,{'x' * 20_000}\n", {}, "20,000 characters", id="long"),
     ],
 )

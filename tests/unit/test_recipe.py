@@ -7,8 +7,9 @@ from pathlib import Path
 import pytest
 
 from quorate.orchestrator.discovery.decision import decide
+from quorate.orchestrator.discovery.options import Question
 from quorate.orchestrator.discovery.reading import Choices
-from quorate.schemas.errors import ConfigError
+from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.experiment import Data
 from quorate.workers.data.image_contents import with_contents
 from quorate.workers.data.owners import owners_of
@@ -133,6 +134,23 @@ def test_new_images_of_a_patient_stay_in_its_part_if_the_next_run_names_it_by_an
     assert tested(as_recorded(second[1], record)) == tested(first[1]) != tested(second[1])
 
 
+def test_two_words_for_unknown_patients_do_not_hide_each_other():
+    _patients(patient=lambda n: f"P{n // 2}" if n < 28 else ("missing", "not recorded")[n % 2])
+    assert "missing id" in _init()[1]
+
+
+@pytest.mark.parametrize("ending", [",0", ".00"])
+def test_an_id_with_other_decimals_gets_a_warning(ending):
+    _patients(patient=lambda n: f"{n // 2}{ending * (n % 2)}")
+    assert "divided groups" in _init()[1]
+
+
+def test_wrong_paths_are_refused_before_a_long_table_is_read():
+    Path("long.csv").write_text("path,label\n" + "".join(f"D:/{n}.png,cat\n" for n in range(2000)) + '"broken')
+    with pytest.raises(DataError, match="row 2: "):
+        read_table("long.csv")
+
+
 def test_columns_still_change_an_experiment_that_has_a_key():
     params = {"key": "path", "roles": {"class": "label", "group": "patient"}}
     images = read_table(_patients(), columns={"label": "patient", "group": None}, **params)
@@ -170,8 +188,14 @@ def test_one_odd_cell_leaves_out_its_image_and_not_its_column(cell, roles):
     assert all(text in warnings["unknown cells"] for text in ("row 9", "Mass", repr(cell)))
 
 
-def test_a_column_with_many_odd_cells_is_named():
-    _flags("-1", range(20))
+def test_rows_without_a_one_that_change_the_task_are_named():
+    _write("image,cat,dog", [(f"s{n}", *("10", "01", "00")[n % 3]) for n in range(COUNT)])
+    assert "rare lists" in _init()[1]
+
+
+@pytest.mark.parametrize("cell", ["-1", "u"])
+def test_a_column_with_many_odd_cells_is_named(cell):
+    _flags(cell, range(20))
     images, warnings = _init()
     assert images.classes == ("Edema", "Fracture") and "'Mass'" in warnings["unknown cells"]
 
@@ -233,3 +257,35 @@ def test_an_older_experiment_keeps_the_labels_of_both_annotators_with_a_warning(
     file = _export([(0, 1, ["cat"]), (0, 2, ["dog"])])
     images = read_table(file, root="data", columns={"path": "image", "labels": "choice"})
     assert images.texts == (PETS,) and warning_kinds(images) == {"annotators disagree"}
+
+
+def test_a_task_that_nobody_has_annotated_is_not_an_image_without_findings():
+    _export([*((n, 1, ["blurred", PETS[n % 2]]) for n in range(40)), (40, 1, [""]), (41, "", [""])])
+    assert sorted(_numbers(_init()[0])) == list(range(41))
+
+
+def test_annotators_who_write_one_number_differently_agree():
+    _export([(n, who, [f"{n % 2}{ending}"]) for n in range(COUNT) for who, ending in ((1, ""), (2, ".0"))])
+    images, warnings = _init()
+    assert (len(images), images.classes, warnings) == (COUNT, ("0", "1"), {})
+
+
+def test_annotators_in_a_column_with_another_title_get_a_warning():
+    _write(
+        "image,rater,label", [(f"s{n}", who, PETS[(n + who * (n < 12)) % 2]) for n in range(COUNT) for who in (0, 1)]
+    )
+    assert "annotators disagree" in _init()[1]
+
+
+def test_several_choices_in_json_are_offered_as_several_labels():
+    answers = ["cat", "black and white", {"choices": ["cat", "black and white"]}]
+    records = [{"image": f"/data/upload/1/s{n}.png", "choice": answers[n % 3]} for n in range(COUNT)]
+    Path("data/export.json").write_text(json.dumps(records))
+    with pytest.raises(Question) as asked:
+        _init()
+    images, _ = _init(roles=asked.value.answers[0][0].roles)
+    assert (len(images), images.classes, images.class_counts().tolist()) == (
+        COUNT,
+        ("black and white", "cat"),
+        [32, 32],
+    )

@@ -1,8 +1,9 @@
 """Names the cells for which a column was not taken, or that have turned one class per image into several labels."""
 
+import re
 from collections.abc import Iterator, Sequence
 
-from quorate.orchestrator.discovery.propose.columns import ROLE_NAMES
+from quorate.orchestrator.discovery.propose.columns import ROLE_NAMES, are_flags
 from quorate.orchestrator.discovery.propose.files import Files
 from quorate.orchestrator.discovery.propose.sheets import Sheet
 from quorate.orchestrator.discovery.reading import Choices
@@ -13,12 +14,18 @@ from quorate.workers.data.images import Images
 from quorate.workers.data.reading.cells import FLAGS, MAYBE_MISSING, MISSING
 from quorate.workers.data.reading.part_names import part_named
 from quorate.workers.data.reading.recipe import Recipe
+from quorate.workers.data.reading.role_values import ANNOTATOR
 from quorate.workers.data.reading.tables import plain
 
 RARE = 0.1
 """If at most this share of the images do not have exactly one label, those may be slips."""
 
 UNCERTAIN = {"", "-1", "-1.0", *MISSING, *MAYBE_MISSING}
+
+FEW_OTHERS = 2
+"""A column of 0 and 1 may also have this many other values, such as `u` and `maybe`."""
+
+RATER = re.compile(r"annotator|(?<![a-z])(rater|reader|label+er|grader|reviewer|rad_id)", re.IGNORECASE)
 
 
 def odd_cells(recipe: Recipe, images: Images, files: Files) -> list[Finding]:
@@ -27,7 +34,19 @@ def odd_cells(recipe: Recipe, images: Images, files: Files) -> list[Finding]:
     if family is None:
         return []
     columns = (own for columns, _ in family.members for own in _unused_columns(columns.sheet, recipe, files.choices))
-    return [*dict(columns).values(), *(() if "labels" in files.choices.columns else _rare_lists(recipe, images))]
+    findings = list(dict(columns).values())
+    if recipe.target == "labels" and "labels" not in files.choices.columns:
+        findings += list(_other_annotators(family.members[0][0].sheet)) or _rare_lists(images)
+    return findings
+
+
+def _other_annotators(sheet: Sheet) -> Iterator[Finding]:
+    """A warning if the rows of one image differ in a column such as `rater`, so that disagreements count as labels."""
+    paths = sheet.values(sheet.path)
+    for place, title in enumerate(sheet.header if ANNOTATOR not in map(plain, sheet.header) else ()):
+        if RATER.search(title) and len(set(zip(paths, sheet.values(place), strict=True))) > len(set(paths)):
+            text = f"an image gets the labels of all its rows, even where those of each {title!r} disagree"
+            yield Finding("annotators disagree", text, f"to leave such images out, rename that column to {ANNOTATOR}")
 
 
 def _unused_columns(sheet: Sheet, recipe: Recipe, choices: Choices) -> Iterator[tuple[str, Finding]]:
@@ -35,7 +54,9 @@ def _unused_columns(sheet: Sheet, recipe: Recipe, choices: Choices) -> Iterator[
     used = {plain(column.title) for column in recipe.columns}
     cells = {title: sheet.values(i) for i, title in enumerate(sheet.header) if title and i != sheet.path}
     label = cells.get(recipe.main_column("class"), [])
-    has_flags = (recipe.flags or _may_be_flags(label)) and not choices.names_classes
+    has_flags = (
+        recipe.flags or (label and are_flags([cell for cell in label if cell not in UNCERTAIN]))
+    ) and not choices.names_classes
     for title in (title for title in cells if plain(title) not in used):
         if has_flags and _may_be_flags(cells[title]):
             are_known, needed = [cell.lower() in FLAGS for cell in cells[title]], "0 or 1"
@@ -52,12 +73,13 @@ def _unused_columns(sheet: Sheet, recipe: Recipe, choices: Choices) -> Iterator[
 
 def _may_be_flags(cells: Sequence[str]) -> bool:
     others = [cell for cell in cells if cell.lower() not in FLAGS]
-    return len(others) < len(cells) and (UNCERTAIN.issuperset(others) or 3 * len(others) <= len(cells))
+    return len(others) < len(cells) and (len(set(others) - UNCERTAIN) <= FEW_OTHERS or 3 * len(others) <= len(cells))
 
 
-def _rare_lists(recipe: Recipe, images: Images) -> Iterator[Finding]:
+def _rare_lists(images: Images) -> Iterator[Finding]:
     odd = [(path, labels) for path, labels in zip(images.paths, images.texts, strict=False) if len(labels) != 1]
-    if recipe.target == "labels" and 0 < len(odd) <= max(1, RARE * len(images)):
+    has_several = any(labels for _, labels in odd)
+    if odd and (len(odd) <= max(1, RARE * len(images)) or not has_several):
         path, labels = odd[0]
         text = f"the task is several labels per image, only because of {counted(len(odd), 'image')}"
         example = f"{path} has {listed(labels) if labels else 'no label'}"

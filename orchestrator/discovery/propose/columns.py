@@ -11,7 +11,7 @@ from quorate.orchestrator.discovery.options import Option, Question
 from quorate.orchestrator.discovery.propose.sheets import Sheet
 from quorate.schemas.errors import DataError
 from quorate.schemas.names import reading
-from quorate.workers.data.reading.cells import CHOICES, FLAGS, NO_LABEL, id_key, split_labels
+from quorate.workers.data.reading.cells import CHOICES, FLAGS, NO_LABEL, cell_values, loose_id
 from quorate.workers.data.reading.old_keys import TARGETS
 from quorate.workers.data.reading.part_names import part_named
 from quorate.workers.data.reading.role_values import ANNOTATOR
@@ -112,7 +112,7 @@ class Columns:
         found, separator = Counter[str](), self.separator
         for cell in self.labels if "labels" in self.roles else ():
             with suppress(DataError):  # reported with its row when the table is read
-                found.update(split_labels(cell, separator, ""))
+                found.update(cell_values("labels", cell, separator))
         return found
 
     @property
@@ -161,7 +161,7 @@ class Columns:
         name, values = plain(self.sheet.header[column]), set(self.sheet.values(column))
         if role == "group":
             fewest = 3 if PERSON.search(name) else FEWEST_GROUPS
-            return is_group_name(name) and fewest <= len(set(map(id_key, values))) < len(self.sheet.rows)
+            return is_group_name(name) and fewest <= len(set(map(loose_id, values))) < len(self.sheet.rows)
         is_named = bool(ROLE_NAMES[role].fullmatch(name))
         if role == "split":
             is_mostly = is_named and nearly_all(self.sheet.values(column), part_named)

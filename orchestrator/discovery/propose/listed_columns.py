@@ -5,6 +5,7 @@ from collections import Counter, defaultdict
 from collections.abc import Sequence
 from pathlib import Path
 
+from quorate.infra.formats.json_tables import ALL_CHOICES
 from quorate.orchestrator.discovery.propose.columns import divide_alike
 from quorate.orchestrator.discovery.propose.fields import MOST, ColumnField, Field
 from quorate.orchestrator.discovery.propose.tables import NOT_LABELS, Family
@@ -33,6 +34,8 @@ def listed_columns(
 ) -> list[ColumnField]:
     """The columns, table by table, and then the lists that do not repeat a field of the paths."""
     tables = defaultdict[Path, list[ColumnField]](list)
+    merged = {field.title.removesuffix(ALL_CHOICES) for field in fields if field.title.endswith(ALL_CHOICES)}
+    fields = [field for field in fields if field.title.removesuffix(".choices") not in merged]
     for field in _outside_patterns([field for field in fields if field.column]):
         tables[field.table].append(field)
     covered = {table: sum(map(any, zip(*(f.values for f in own), strict=True))) for table, own in tables.items()}

@@ -27,6 +27,7 @@ from quorate.orchestrator.discovery.reading import COLUMN_OF, Reading
 from quorate.orchestrator.formatting import listed
 from quorate.schemas.errors import DataError
 from quorate.workers.data.findings import Finding
+from quorate.workers.data.reading.cells import CHOICES
 from quorate.workers.data.reading.fields import Source
 from quorate.workers.data.reading.layouts import match_layout
 from quorate.workers.data.reading.path_fields import Place
@@ -201,7 +202,10 @@ class Roles:
             if pattern := self._group_pattern(own):
                 patterns.append(pattern)
             else:
-                roles[own.role].append(own.source(main.file if main else None))
+                has_lists = any(CHOICES.fullmatch(value) for field in own.columns for value in field.counts)
+                roles["labels" if own.role == "class" and has_lists else own.role].append(
+                    own.source(main.file if main else None)
+                )
         for role, fields in roles.items():
             recipe = recipe.with_role(role, *fields)
         recipe = replace(recipe, groups=(*patterns, *self._chosen.neighbours))

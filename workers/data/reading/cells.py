@@ -64,6 +64,11 @@ def id_key(cell: str) -> str:
     return "" if key in NO_ID or cell in MISSING else key
 
 
+def loose_id(cell: str) -> str:
+    """As `id_key`, but the same for `7`, `7,0` and `7.00`. It also joins `7-0`, so it only serves checks."""
+    return re.sub(r"^(\d+) 0$", r"\1", id_key(cell))
+
+
 def whole_numbers(names: Collection[str]) -> dict[str, str]:
     """`1` for `1.0` if both occur: programs write a column of numbers with decimals as soon as one value is missing."""
     return {name: name[:-2] for name in names if re.fullmatch(r"-?[0-9]+\.0", name) and name[:-2] in names}
@@ -91,7 +96,7 @@ def parse_cell(column: str, text: str, at: str) -> Any:
 
 def split_labels(cell: str, separator: str | None, at: str) -> list[str]:
     """The labels in `cat|dog` or `['cat', 'dog']`. separator None: one of SEPARATORS. Raises DataError."""
-    if choices := CHOICES.fullmatch(cell):
+    if separator is None and (choices := CHOICES.fullmatch(cell)):
         return split_labels(choices[1].replace("\\/", "/"), None, at)  # its JSON may escape a slash
     if separator is None and cell.startswith("["):
         if (names := parse_list(cell)) is None:
@@ -146,9 +151,13 @@ def are_marks(cells: Collection[str]) -> bool:
     return all(cell.lower() in MARKS for cell in cells)
 
 
-def cell_values(role: str, cell: str, separator: str | None = None) -> tuple[str, ...]:
-    """The values that a cell gives for a role. Raises DataError if it is not understood."""
+def cell_values(role: str, cell: str, separator: str | None = None, *, has_choices: bool = True) -> tuple[str, ...]:
+    """The values that a cell gives for a role. Raises DataError if it is not understood.
+
+    has_choices: the separator does not apply to a list of Label Studio.
+    """
     if role == "labels":
+        separator = None if has_choices and CHOICES.fullmatch(cell) else separator
         return tuple(parse_cell("label", name, "") for name in split_labels(cell, separator, ""))
     if role == "caption":
         captions = parse_list(cell)

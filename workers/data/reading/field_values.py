@@ -1,6 +1,8 @@
 """Finds the images of a recipe, and the values that a field has for them."""
 
+import os
 from collections.abc import Callable, Mapping, Sequence
+from dataclasses import replace
 from functools import cached_property
 from itertools import chain
 from pathlib import Path
@@ -8,7 +10,7 @@ from typing import TypeVar
 
 from quorate.schemas.errors import DataError
 from quorate.workers.data.findings import left_out
-from quorate.workers.data.reading.cells import MARKS, MISSING, are_marks
+from quorate.workers.data.reading.cells import MARKS, MISSING, NO_LABEL, are_marks
 from quorate.workers.data.reading.class_folders import find_in_class_folders
 from quorate.workers.data.reading.fields import (
     MAIN,
@@ -40,6 +42,9 @@ from quorate.workers.data.reading.tables import (
 )
 
 T = TypeVar("T")
+
+CHECKED_FIRST = 1000
+"""Rows whose files are looked for before the other rows are read."""
 
 
 class FieldValues:
@@ -154,7 +159,10 @@ def find_images(recipe: Recipe) -> tuple[FoundImages, FieldValues]:
     tree = list_files(root, recipe.exclude) if needs_tree else FileTree(root)
     if recipe.file:
         index = ImageIndex(root, match_layout(tree, recipe.layout) if recipe.root else {})
-        main = JoinedTable(recipe.tables[MAIN], index, "main").add(open_main_tables(recipe))
+        files = open_main_tables(recipe)
+        if recipe.on_unreadable == "fail":
+            _check_first_rows(recipe, index, files[0])
+        main = JoinedTable(recipe.tables[MAIN], index, "main").add(files)
         if recipe.old and recipe.old.needs_layout:
             for path in set(tree.images) - index.images.keys():
                 main.rows.pop(path, None)
@@ -165,6 +173,16 @@ def find_images(recipe: Recipe) -> tuple[FoundImages, FieldValues]:
         found = find_by_layout(tree, recipe.layout)
     others: dict[str, Fields] = {path: {} for path in tree.images if has_side_tables and path not in found.images}
     return found, FieldValues(ImageIndex(root, {**found.images, **others}), recipe.tables, main)
+
+
+def _check_first_rows(recipe: Recipe, index: ImageIndex, file: TableFile) -> None:
+    """Raise DataError if none of the first rows names a file. They are probably ids, or paths of another machine."""
+    rows = JoinedTable(recipe.tables[MAIN], index, "main").add([replace(file, most_rows=CHECKED_FIRST)]).rows
+    label = plain(recipe.main_column("class"))
+    paths = [path for path, own in rows.items() if own[0].cell(label) not in NO_LABEL]
+    if len(paths) > 1 and not any(os.path.lexists(index.root / path) for path in paths):
+        message = f"{rows[paths[0]][0].at}there is no {index.root / paths[0]}, and the next rows name no files either"
+        raise DataError(message, hint="set data.params.root to the folder with the images: they are then found by name")
 
 
 def _listed_by(main: JoinedTable, index: ImageIndex, tree: FileTree) -> FoundImages:

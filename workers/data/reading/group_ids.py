@@ -8,15 +8,15 @@ from functools import reduce
 from quorate.schemas.names import reading
 from quorate.workers.data.disjoint_sets import DisjointSets
 from quorate.workers.data.findings import Finding, examples
-from quorate.workers.data.reading.cells import id_key
+from quorate.workers.data.reading.cells import id_key, loose_id
 from quorate.workers.data.reading.field_values import FieldValues
 from quorate.workers.data.reading.fields import Source, parts_of_field
 from quorate.workers.data.reading.group_rules import joined
 from quorate.workers.data.reading.name_words import words
 from quorate.workers.data.reading.path_fields import Place
 
-LARGE_SHARE, TIMES_NEXT = 0.1, 3
-"""An id with this share of the images, and this many times those of the next, may stand for a missing value."""
+LARGE_SHARE, TIMES_MEDIAN = 0.1, 3
+"""An id with this share of the images, and this many times the median, may stand for a missing value."""
 
 STAND_IN = re.compile(r"\D+|[01]|9+")
 """Such ids after `id_key`: a word, 0, -1 or 999."""
@@ -57,14 +57,15 @@ def check_ids(ids: Sequence[str], groups: Sequence[str], fix: str) -> Iterator[F
     """
     spellings = defaultdict[str, dict[str, str]](dict)
     for name, group in sorted(set(zip(ids, groups, strict=True))):
-        if key := id_key(name):
+        if key := loose_id(name):
             spellings[key][group] = name
     if divided := [" and ".join(map(repr, own.values())) for own in spellings.values() if len(own) > 1]:
         text = f"a patient may be both trained and tested on, because one id gives several groups: {examples(divided)}"
         yield Finding("divided groups", text, fix)
     sizes = Counter(filter(None, ids)).most_common()
     for name, size in sizes:
-        is_large = len(sizes) > 2 and size >= max(LARGE_SHARE * len(ids), TIMES_NEXT * sizes[1][1])
+        is_large = size >= max(LARGE_SHARE * len(ids), TIMES_MEDIAN * sizes[len(sizes) // 2][1])
         if size > 1 and (not id_key(name) or (is_large and STAND_IN.fullmatch(id_key(name)))):
-            text = f"{size:,} images form the group {name!r}, which may stand for a missing value"
+            shown = "1 or -1" if name == "1" else repr(name)
+            text = f"{size:,} images form the group {shown}, which may stand for a missing value"
             yield Finding("missing id", text, "if so, leave these ids empty" if id_key(name) else fix)

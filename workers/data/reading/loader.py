@@ -90,9 +90,6 @@ def _checked(listed: list[ListedImage], rows: ImageRows) -> Images:
     if not recipe.file:
         listed.sort(key=listing_order if os.name == "posix" else lambda image: image[:3])  # Windows ignores case
         refuse_split_as_classes(listed)
-    elif recipe.on_unreadable == "fail" and len(listed) > 1 and not any(os.path.lexists(own.path) for own in listed):
-        message = f"{listed[0].at}there is no {listed[0].path}, and the next rows name no files either"
-        raise DataError(message, hint="set data.params.root to the folder with the images: they are then found by name")
     if recipe.expect:
         refuse_unexpected(source, listed, recipe.expect)
     listed, extras = without_extras(listed)
@@ -132,7 +129,7 @@ def _with_group_spellings(images: Images, rows: ImageRows) -> Images:
 def _fix_for_ids(recipe: Recipe) -> str:
     if recipe.old and recipe.old.group:
         return f"for new runs, move `group: {field_text(recipe.old.group, recipe.tables)}` from `columns` to `roles`"
-    return "if so, rename these folders or files"
+    return "write each id in one way, and none for an unknown patient"
 
 
 def _lists_as_classes(images: Images) -> Iterator[Finding]:
@@ -166,7 +163,7 @@ def _ungrouped(images: Images, recipe: Recipe, main: JoinedTable | None) -> Iter
     if columns_in(*recipe.roles.get("group", ())) or (recipe.old and recipe.old.group):
         if alone := images.groups.count("") if images.groups else len(images):
             text = f"{alone:,} of the images have no group, so each is split on its own"
-            yield Finding("no group", text, "fill in the column")
+            yield Finding("no group", text, "give them ids; words such as NA, ND and unknown count as none")
     elif main and not images.groups:
         yield from _unused_groups(main.files[0], recipe)
 

@@ -30,7 +30,7 @@ class RoleValues:
 
     def __init__(self, recipe: Recipe, fields: FieldValues) -> None:
         self._recipe, self._fields = recipe, fields
-        self._parse = cache(partial(cell_values, separator=recipe.separator))
+        self._parse = cache(partial(cell_values, separator=recipe.separator, has_choices=not recipe.old))
         self.errors: RowErrors = []
         self.findings: list[Finding] = []
         self.disputed: set[str] = set()
@@ -52,7 +52,9 @@ class RoleValues:
             read = partial(_flags_in, names={plain(title): title for title in field.titles}, is_one_hot=role == "class")
         else:
             read = partial(_cell_in, name=plain(field.title), parse=parse, is_strict=is_strict)
-        results = self._fields.from_rows(field, partial(_merge_rows, read=read, may_be_empty=role == "labels"))
+        results = self._fields.from_rows(
+            field, partial(_merge_rows, read=read, is_answer=partial(self._says_none, role))
+        )
         errors: RowErrors = []
         for path, result in zip(self._fields.index.images, results, strict=True):
             errors += result.errors if path in wanted else ()
@@ -63,6 +65,11 @@ class RoleValues:
         elif errors:
             self.findings.append(_unknown_cells(errors))
         return [result.values for result in results]
+
+    def _says_none(self, role: str, row: TableRow) -> bool:
+        """Whether a row without labels says that there are none. One without an annotator is an open task."""
+        is_open = ANNOTATOR in row.table.columns and not (row.cell(ANNOTATOR) or self._recipe.old)
+        return role == "labels" and not is_open
 
     def _parser(self, role: str, field: Source) -> Callable[[str], Sequence[str]]:
         if role == "split" and not self.is_strict(role, field):
@@ -89,8 +96,10 @@ class _Merged(NamedTuple):
     is_disputed: bool
 
 
-def _merge_rows(rows: Sequence[TableRow], read: Callable[[TableRow], Sequence[str]], *, may_be_empty: bool) -> _Merged:
-    """What the rows of one image say together."""
+def _merge_rows(
+    rows: Sequence[TableRow], read: Callable[[TableRow], Sequence[str]], is_answer: Callable[[TableRow], bool]
+) -> _Merged:
+    """What the rows of one image say together. is_answer: whether a row without values counts."""
     answers, errors = dict[str, list[str]](), []
     for row in rows:
         try:
@@ -100,9 +109,9 @@ def _merge_rows(rows: Sequence[TableRow], read: Callable[[TableRow], Sequence[st
             continue
         if values and len(rows) == 1:  # nearly all images
             return _Merged(values, (), is_disputed=False)
-        if values or may_be_empty:
+        if values or is_answer(row):
             answers.setdefault(row.cell(ANNOTATOR), []).extend(values)
-    is_disputed = len(answers) > 1 and len({frozenset(map(reading, own)) for own in answers.values()}) > 1
+    is_disputed = len({frozenset(reading(name).removesuffix(".0") for name in own) for own in answers.values()}) > 1
     return _Merged(tuple(dict.fromkeys(chain(*answers.values()))) if answers else None, errors or (), is_disputed)
 
 

@@ -254,6 +254,8 @@ class ImageRows:
 
     def _refuse_second_rows(self, rows: Iterable[ImageRow]) -> None:
         hint = "keep one row for it, or name the column as `labels` if it has several"
+        if self.recipe.target != "class":
+            hint = "all rows of an image must agree on its group, domain, owner and split"
         for row in rows:
             error = DataError(f"{self.fields.index.root / row.path} is listed twice", hint=hint)
             self._values.errors.append((self.fields.table(MAIN).rows[row.path][-1], error))

@@ -36,7 +36,7 @@ class TablePaths:
         unmarked = without_marks(text)
         slashed = os.path.expanduser(unmarked.replace("\\", "/"))
         spellings = [text, unmarked, *(unicodedata.normalize(form, slashed) for form in ("NFC", "NFD")), slashed]
-        return next((s for s in spellings if os.path.lexists(os.path.join(self.folder, s))), slashed)
+        return next((s for s in dict.fromkeys(spellings) if os.path.lexists(os.path.join(self.folder, s))), slashed)
 
 
 def _without_dots(folder: str) -> str:

@@ -6,6 +6,7 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from functools import cached_property
+from itertools import islice
 from pathlib import Path
 from typing import Annotated, Literal, NamedTuple, Self
 
@@ -78,6 +79,7 @@ class TableFile:
     header: Sequence[str]
     has_header: bool
     has_spaced_labels: bool = False
+    most_rows: int | None = None
 
     @cached_property
     def columns(self) -> dict[str, int]:
@@ -91,7 +93,7 @@ class TableFile:
 
     def rows(self) -> Iterator["TableRow"]:
         """The rows below the header. Raises DataError."""
-        for number, cells in self.text.rows(self.text.top + 1 if self.has_header else 1):
+        for number, cells in islice(self.text.rows(self.text.top + 1 if self.has_header else 1), self.most_rows):
             yield TableRow(self, number, [cells[0], " ".join(cells[1:])] if self.has_spaced_labels else cells)
 
     def unused_columns(self, used: Iterable[str]) -> list[str]:
