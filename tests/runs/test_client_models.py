@@ -55,7 +55,7 @@ def test_the_report_says_whose_adapter_is_whose(name: str, capsys: pytest.Captur
     assert result.details.adapters == EACH == {row["client"]: row["adapter"] for row in result.clients}
     command.main(["report", name, "--verbose"], standalone_mode=False)
     lines = [line.split() for line in capsys.readouterr().out.splitlines()]
-    assert {line[0]: line[-1] for line in lines if line and line[0] in EACH} == EACH
+    assert {f"{line[0]}-0": line[-1] for line in lines if line and f"{line[0]}-0" in EACH} == EACH
     assert result.report(f"{name}.html").read_text(encoding="utf-8").count("gates") > 0
 
 

@@ -3,7 +3,7 @@
 import re
 from collections.abc import Iterator, Sequence
 
-from quorate.orchestrator.discovery.propose.columns import ROLE_NAMES, are_flags
+from quorate.orchestrator.discovery.propose.columns import ROLE_NAMES
 from quorate.orchestrator.discovery.propose.files import Files
 from quorate.orchestrator.discovery.propose.sheets import Sheet
 from quorate.orchestrator.discovery.reading import Choices
@@ -53,10 +53,9 @@ def _unused_columns(sheet: Sheet, recipe: Recipe, choices: Choices) -> Iterator[
     """Each column that looks like a label or the split but has other cells too, with a warning."""
     used = {plain(column.title) for column in recipe.columns}
     cells = {title: sheet.values(i) for i, title in enumerate(sheet.header) if title and i != sheet.path}
-    label = cells.get(recipe.main_column("class"), [])
-    has_flags = (
-        recipe.flags or (label and are_flags([cell for cell in label if cell not in UNCERTAIN]))
-    ) and not choices.names_classes
+    label = recipe.main_column("class")
+    is_one_finding = "finding" in plain(label) and _may_be_flags(cells.get(label, []))  # such as `No Finding`
+    has_flags = (recipe.flags or is_one_finding) and not choices.names_classes
     for title in (title for title in cells if plain(title) not in used):
         if has_flags and _may_be_flags(cells[title]):
             are_known, needed = [cell.lower() in FLAGS for cell in cells[title]], "0 or 1"
@@ -73,7 +72,9 @@ def _unused_columns(sheet: Sheet, recipe: Recipe, choices: Choices) -> Iterator[
 
 def _may_be_flags(cells: Sequence[str]) -> bool:
     others = [cell for cell in cells if cell.lower() not in FLAGS]
-    return len(others) < len(cells) and (len(set(others) - UNCERTAIN) <= FEW_OTHERS or 3 * len(others) <= len(cells))
+    has_both = {FLAGS.get(cell.lower()) for cell in set(cells)} >= {True, False}
+    allowed = FEW_OTHERS if has_both else 0
+    return len(others) < len(cells) and (len(set(others) - UNCERTAIN) <= allowed or 3 * len(others) <= len(cells))
 
 
 def _rare_lists(images: Images) -> Iterator[Finding]:
