@@ -91,6 +91,7 @@ def test_the_patients_are_the_same_in_the_main_table_and_in_a_side_table(kind):
     side = read_data("folder", root="data", roles={"class": "t.csv:label", "group": "t.csv:patient"}, tables=tables)
     old = read_data("folder", root="data", groups={"table": "t.csv", "image": "path", "column": "patient"})
     assert len(main) == COUNT and main.paths == tuple(path.absolute() for path in side.paths)
+    assert main.group_spellings == side.group_spellings
     assert _groups(main) == _groups(side) == _groups(old) == expected
 
 
@@ -289,3 +290,14 @@ def test_several_choices_in_json_are_offered_as_several_labels():
         ("black and white", "cat"),
         [32, 32],
     )
+    assert "lists as classes" in _init(roles={"class": ("choice",)})[1]
+
+
+def test_outside_label_studio_a_row_without_an_annotator_has_no_finding():
+    _write("image,labels,annotator", [(f"s{n}", *(("cat|dog", "ann") if n % 2 else ("", ""))) for n in range(COUNT)])
+    assert len(_init()[0]) == COUNT
+
+
+def test_a_column_of_folds_beside_labels_gets_no_warning():
+    _write("image,cat,dog,fold", [(f"s{n}", n % 2, 1 - n % 2, n % 3) for n in range(COUNT)])
+    assert not _init()[1]

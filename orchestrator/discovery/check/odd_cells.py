@@ -72,6 +72,8 @@ def _unused_columns(sheet: Sheet, recipe: Recipe, choices: Choices) -> Iterator[
 
 def _may_be_flags(cells: Sequence[str]) -> bool:
     others = [cell for cell in cells if cell.lower() not in FLAGS]
+    if any(map(str.isdecimal, others)):  # grades or folds, unless such numbers are rare
+        return len(others) <= RARE * len(cells)
     has_both = {FLAGS.get(cell.lower()) for cell in set(cells)} >= {True, False}
     allowed = FEW_OTHERS if has_both else 0
     return len(others) < len(cells) and (len(set(others) - UNCERTAIN) <= allowed or 3 * len(others) <= len(cells))

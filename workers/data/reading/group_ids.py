@@ -63,8 +63,9 @@ def check_ids(ids: Sequence[str], groups: Sequence[str], fix: str) -> Iterator[F
         text = f"a patient may be both trained and tested on, because one id gives several groups: {examples(divided)}"
         yield Finding("divided groups", text, fix)
     sizes = Counter(filter(None, ids)).most_common()
+    have_digits = 2 * sum(any(map(str.isdecimal, name)) for name, _ in sizes) > len(sizes)
     for name, size in sizes:
-        is_large = size >= max(LARGE_SHARE * len(ids), TIMES_MEDIAN * sizes[len(sizes) // 2][1])
+        is_large = have_digits and size >= max(LARGE_SHARE * len(ids), TIMES_MEDIAN * sizes[len(sizes) // 2][1])
         if size > 1 and (not id_key(name) or (is_large and STAND_IN.fullmatch(id_key(name)))):
             shown = "1 or -1" if name == "1" else repr(name)
             text = f"{size:,} images form the group {shown}, which may stand for a missing value"

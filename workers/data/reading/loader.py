@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
 
+from quorate.infra.formats.json_tables import ALL_CHOICES
 from quorate.schemas.errors import DataError
 from quorate.schemas.names import matching_name, reading
 from quorate.schemas.validation_errors import suggestion
@@ -44,11 +45,11 @@ def load_images(recipe: Recipe) -> Images:
     images = replace(_checked(listed, rows), ignored=rows.found.ignored, splits=rows.found.splits)
     ids = images.groups
     folder = rows.main.files[0].text.file.parent if rows.main and not recipe.root else rows.fields.index.root
-    images = with_patients(with_groups(images, recipe.groups, folder))
+    images = _with_group_spellings(with_patients(with_groups(images, recipe.groups, folder)), rows)
     if ids and len(recipe.roles.get("group", ())) < 2:
         images = images.with_findings(*check_ids(ids, images.groups, _fix_for_ids(recipe)))
     if rows.main:
-        images = _with_group_spellings(images, rows).with_findings(*_unused_parts(rows, rows.main))
+        images = images.with_findings(*_unused_parts(rows, rows.main))
     return _with_whole_split(images.with_findings(*_ungrouped(images, recipe, rows.main)), rows)
 
 
@@ -100,7 +101,7 @@ def _checked(listed: list[ListedImage], rows: ImageRows) -> Images:
         images = build_images(readable, skipped)
     else:
         images = build_with_texts(listed, OBJECTIVES[recipe.target], source, recipe.on_unreadable)
-    return images.with_findings(*rows.findings, *extras, *_lists_as_classes(images))
+    return images.with_findings(*rows.findings, *extras, *_lists_as_classes(images, rows))
 
 
 def _with_whole_split(images: Images, rows: ImageRows) -> Images:
@@ -117,9 +118,9 @@ def _with_group_spellings(images: Images, rows: ImageRows) -> Images:
     """The images with the names that both `columns` and `roles` give their groups, so that runs can mix the two."""
     if rows.recipe.old and rows.recipe.old.group and "group" not in rows.recipe.roles:
         return replace(images, group_spellings={group: [id_key(group)] for group in set(images.groups)})
-    if not (images.groups and (title := plain(rows.recipe.main_column("group")))):
+    if not (images.groups and (columns := columns_in(*rows.recipe.roles.get("group", ())))):
         return images
-    cells = {reading(row.cell(title)) for own in rows.fields.table(MAIN).rows.values() for row in own}
+    cells = set(map(reading, {cell for column in columns for own in rows.fields.all_of(column) for cell in own}))
     spellings = defaultdict[str, list[str]](list)
     for cell in sorted(cells | {cell.removesuffix(".0") for cell in cells}):
         spellings[id_key(cell)].append(cell)
@@ -132,7 +133,13 @@ def _fix_for_ids(recipe: Recipe) -> str:
     return "write each id in one way, and none for an unknown patient"
 
 
-def _lists_as_classes(images: Images) -> Iterator[Finding]:
+def _lists_as_classes(images: Images, rows: ImageRows) -> Iterator[Finding]:
+    """Warnings if Label Studio's several choices are not read as several labels."""
+    for column in columns_in(*rows.recipe.roles.get("class", ())):
+        if (title := column.title.removesuffix(".choices") + ALL_CHOICES) in rows.fields.table(column.table).header:
+            text = f"some images have several choices, which {column} does not give as labels"
+            option = f"add --role {shlex.quote(f'class={title}')}"
+            yield Finding("lists as classes", text, f"give the column {title} the role `labels`", option)
     if lists := list(filter(CHOICES.fullmatch, images.classes)):
         text = f"lists of several choices are read as one class each: {examples(lists)}"
         yield Finding("lists as classes", text, "give that column the role `labels`", "add --column labels=NAME")

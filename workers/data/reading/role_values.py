@@ -21,6 +21,9 @@ Values = Sequence[str] | None
 ANNOTATOR = "annotator"
 """The column in which Label Studio says who has labelled a row."""
 
+OF_LABEL_STUDIO = ("annotation_id", "choice")
+"""Further columns by which its exports are recognised."""
+
 
 class RoleValues:
     """Reads the fields of a recipe. errors: the wrong cells for which the table is refused. findings: on the others.
@@ -67,8 +70,9 @@ class RoleValues:
         return [result.values for result in results]
 
     def _says_none(self, role: str, row: TableRow) -> bool:
-        """Whether a row without labels says that there are none. One without an annotator is an open task."""
-        is_open = ANNOTATOR in row.table.columns and not (row.cell(ANNOTATOR) or self._recipe.old)
+        """Whether a row without labels says that there are none. Label Studio also exports open tasks."""
+        is_export = ANNOTATOR in row.table.columns and not row.table.columns.keys().isdisjoint(OF_LABEL_STUDIO)
+        is_open = is_export and not (row.cell(ANNOTATOR) or self._recipe.old)
         return role == "labels" and not is_open
 
     def _parser(self, role: str, field: Source) -> Callable[[str], Sequence[str]]:

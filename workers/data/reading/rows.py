@@ -191,7 +191,7 @@ class ImageRows:
         spelled += [self.recipe.old.group] if self.recipe.old and self.recipe.old.group else []
         for field in spelled:
             found = [(row, names) for row, names in self._with(self._read("group", field)) if names]
-            self._refuse_second_rows(row for row, names in found if len(names) > 1)
+            self._refuse_second_rows("group", [row for row, names in found if len(names) > 1])
             for row, names in found:
                 row.group = names[0] or row.group
         if fields := self.recipe.roles.get("group"):
@@ -250,11 +250,11 @@ class ImageRows:
         if role == "class" and len(disputed) <= FEW_DISPUTED * len(self.used):
             self._leave_out(disputed, "rows with different labels")
         else:
-            self._refuse_second_rows(disputed)
+            self._refuse_second_rows(role, disputed)
 
-    def _refuse_second_rows(self, rows: Iterable[ImageRow]) -> None:
+    def _refuse_second_rows(self, role: str, rows: Iterable[ImageRow]) -> None:
         hint = "keep one row for it, or name the column as `labels` if it has several"
-        if self.recipe.target != "class":
+        if role != "class":
             hint = "all rows of an image must agree on its group, domain, owner and split"
         for row in rows:
             error = DataError(f"{self.fields.index.root / row.path} is listed twice", hint=hint)
