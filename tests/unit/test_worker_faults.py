@@ -262,9 +262,9 @@ def bench(tmp_path: Path) -> Bench:
 
 def test_what_one_worker_of_the_pool_lacks_others_can_do(tmp_path: Path) -> None:
     bench = Bench(tmp_path)
-    model = bench.model()
     images = tmp_path / "images"
-    images.rename(tmp_path / "not-mounted-here")
+    images.rename(tmp_path / "not-mounted-here")  # before any task has listed them
+    model = bench.model()
     task = bench.office.task("train", "t", ["flat-0"], model=model)
     assert bench.fail(task).code == "client"  # who works alone
     bench.worker.shared = True
