@@ -10,7 +10,6 @@ import numpy as np
 import pytest
 import torch
 import yaml
-from quorate.workers.data.reading.image_tables import read_table
 from sklearn.linear_model import Ridge
 from sklearn.model_selection import LeaveOneGroupOut, cross_val_predict
 
@@ -21,6 +20,7 @@ from quorate.orchestrator.use.review import left_out_scores as ridge
 from quorate.orchestrator.use.review import suspects
 from quorate.schemas.errors import ConfigError, DataError
 from tests.support.api_experiments import TOY, asked
+from tests.support.reading import read_table
 from tests.support.site_federation import command, site_in
 from tests.support.toys import paint
 
