@@ -24,7 +24,7 @@ from quorate.workers.execution.alone import Alone, compare
 from quorate.workers.execution.owner_scores import Evaluation, joined
 from quorate.workers.execution.resources import select
 from quorate.workers.execution.scorer import Scorer
-from quorate.workers.folds import fold_numbers
+from quorate.workers.linear.folds import fold_numbers
 from quorate.workers.method import Client, Examples, added
 from quorate.workers.methods.logistic import Logistic
 from quorate.workers.setting import Setting

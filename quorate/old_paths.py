@@ -70,10 +70,13 @@ IN_OTHER_FOLDERS = (
     ),
     ("quorate.orchestrator.discovery", "orchestrator.use.labelled", "run_choices trained_reading true_labels"),
     ("quorate.orchestrator.export", "orchestrator.use", "_backbone_copy _open_model client_model"),
+    ("quorate.orchestrator.use.review", "workers.linear", "left_out_scores"),
     ("quorate.workers", "workers.inference", "adapter_file classifier onnx_model"),
+    ("quorate.workers", "workers.linear", "few_labels folds own_model personal_model"),
     ("quorate.workers.data", "workers.pixels", "bit_depth decoding decoding_processes image_files image_transform"),
     ("quorate.workers.data", "workers.pixels", "dicom dicom_compression dicom_display other_formats"),
     ("quorate.workers.inference", "orchestrator.use.predicting", "_group_answer _group_names _ranking"),
+    ("quorate.workers.methods", "workers.linear", "_admm _candidates _class_means _sketch _stand_ins _visitors"),
     ("workers.data", "workers.data.shapes", "canvas strokes styles"),
 )
 """Modules that have kept their names, apart from a leading underscore: the old folder, the new one, and the names."""

@@ -19,9 +19,9 @@ from quorate.schemas.messages import ALL
 from quorate.schemas.splits import FOLDS
 from quorate.workers.data._statistics import UnitParts, image_features
 from quorate.workers.data.features import Features
-from quorate.workers.folds import MODELS, learns
+from quorate.workers.linear.admm import PRODUCTS
+from quorate.workers.linear.folds import MODELS, learns
 from quorate.workers.method import INNER, Client, Examples
-from quorate.workers.methods._admm import PRODUCTS
 from quorate.workers.methods._moments import symmetric
 from quorate.workers.methods.logistic import GRAM, Logistic
 from quorate.workers.pixels.decoding import find_images

@@ -25,9 +25,9 @@ from benchmarks.photos import experiments
 from benchmarks.photos.plot import ALONE, GREY, JOINT
 from quorate.infra import logs
 from quorate.schemas.experiment import Experiment
-from quorate.workers import few_labels
-from quorate.workers.few_labels import Labels
 from quorate.workers.inference.classifier import Classifier
+from quorate.workers.linear import few_labels
+from quorate.workers.linear.few_labels import Labels
 
 PER_CLASS, DRAWS = (0, 1, 2, 5, 10), 20
 ADAPTED, FROM_ZERO_SHOT, LABELS_ALONE = "the others' model, adapted", "zero-shot, adapted", "the labels alone"

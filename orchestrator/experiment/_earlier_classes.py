@@ -15,8 +15,8 @@ from quorate.schemas.errors import BlobCorrupt, BlobMissing
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.names import reading, unknown_names
 from quorate.workers.inference.adapter_file import flatten_groups
+from quorate.workers.linear.visitors import on_embedding
 from quorate.workers.method import Method, State
-from quorate.workers.methods._visitors import on_embedding
 from quorate.workers.tensors import Tensors, fingerprint
 
 MOST_NAMED = 5

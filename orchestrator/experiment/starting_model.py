@@ -19,10 +19,10 @@ from quorate.schemas.experiment import Experiment, Setting
 from quorate.schemas.messages import ALL, VISITORS
 from quorate.schemas.names import reading, unknown_names
 from quorate.schemas.splits import FOLDS, EarlierRun, SplitChanges, SplitRecord
-from quorate.workers.folds import CHOICES, left_out_name, next_fold
 from quorate.workers.inference.adapter_file import Adapter, by_group, of_group
+from quorate.workers.linear.folds import CHOICES, left_out_name, next_fold
+from quorate.workers.linear.visitors import needs_statistics
 from quorate.workers.method import _FAMILIAR, SOLVER, Method, State
-from quorate.workers.methods._visitors import needs_statistics
 from quorate.workers.plugins import load, plugin_class
 from quorate.workers.tensors import Tensors
 

@@ -126,7 +126,7 @@ def adapter_file(
 ) -> tuple[AdapterFacts, bytes]:
     """A version as an adapter file, and the facts in it. group: that of its only model."""
     from quorate.workers.inference.adapter_file import flatten_groups, serialise  # noqa: PLC0415
-    from quorate.workers.methods._visitors import needs_statistics  # noqa: PLC0415
+    from quorate.workers.linear.visitors import needs_statistics  # noqa: PLC0415
     from quorate.workers.tensors import fingerprint  # noqa: PLC0415
 
     described, tensors = first(events, DescribedEvent), flatten_groups(version.tensors)

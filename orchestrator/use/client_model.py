@@ -29,9 +29,9 @@ from quorate.schemas.short_names import owner_id, shortened
 from quorate.workers.execution.private_state import PrivateFiles
 from quorate.workers.governance.site_file import site_here
 from quorate.workers.inference.adapter_file import Adapter, by_group, of_group
+from quorate.workers.linear.personal_model import folder_name
 from quorate.workers.method import Method
 from quorate.workers.methods._adapters_of_clients import AdaptersOfClients, backbone_fingerprint
-from quorate.workers.personal_model import folder_name
 from quorate.workers.pipeline import of_method
 from quorate.workers.plugins import plugin_class
 from quorate.workers.tensors import Tensors, fingerprint, unpack

@@ -8,13 +8,13 @@ from sklearn.linear_model import LogisticRegression
 from torch.nn import functional
 
 from quorate.schemas.messages import ALL
-from quorate.workers import own_model
 from quorate.workers.data._statistics import UnitParts
+from quorate.workers.linear import own_model
+from quorate.workers.linear.admm import VARIANCE_FLOOR
+from quorate.workers.linear.own_model import fit_alone
+from quorate.workers.linear.visitors import on_embedding, visitors_model
 from quorate.workers.method import Client, Examples, added
-from quorate.workers.methods._admm import VARIANCE_FLOOR
-from quorate.workers.methods._visitors import on_embedding, visitors_model
 from quorate.workers.methods.logistic import Logistic
-from quorate.workers.own_model import fit_alone
 from quorate.workers.tensors import generator
 from tests.support import toys
 

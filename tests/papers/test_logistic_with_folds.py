@@ -7,9 +7,9 @@ import torch
 from torch.nn import functional
 
 from quorate.schemas.messages import ALL
-from quorate.workers import folds
+from quorate.workers.linear import folds, sketch, stand_ins
 from quorate.workers.method import Client, Examples
-from quorate.workers.methods import _sketch, _stand_ins, logistic
+from quorate.workers.methods import logistic
 from quorate.workers.methods.logistic import Logistic
 from quorate.workers.tensors import generator
 from tests.support import toys
@@ -112,10 +112,10 @@ def test_the_outline_has_not_seen_the_folds_that_set_and_test_its_flag(monkeypat
 def test_a_sketch_of_a_sixth_of_the_columns_keeps_the_mean_the_variance_and_the_main_direction():
     main = functional.normalize(torch.randn(384, generator=generator(0)), dim=0)
     x = 1 + 0.3 * torch.randn(500, 384, generator=generator(1)) + 4 * torch.randn(500, 1, generator=generator(2)) * main
-    (sketch,) = _sketch.sketches(Examples(x, torch.zeros(500)), [384])
-    gram, x = _sketch.estimated_gram(sketch.double()) / 500, functional.normalize(x, dim=1).double()
+    (columns,) = sketch.sketches(Examples(x, torch.zeros(500)), [384])
+    gram, x = sketch.estimated_gram(columns.double()) / 500, functional.normalize(x, dim=1).double()
     covariance = gram[:-1, :-1] - torch.outer(gram[-1, :-1], gram[-1, :-1])
-    assert sketch.shape == (385, 65) and torch.allclose(gram[-1, :-1], x.mean(dim=0), atol=1e-6)
+    assert columns.shape == (385, 65) and torch.allclose(gram[-1, :-1], x.mean(dim=0), atol=1e-6)
     assert float(covariance.trace()) == pytest.approx(float(x.var(dim=0, correction=0).sum()), rel=1e-3)
     assert abs(torch.linalg.eigh(covariance).eigenvectors[:, -1].float() @ main) > 0.95
 
@@ -123,8 +123,8 @@ def test_a_sketch_of_a_sixth_of_the_columns_keeps_the_mean_the_variance_and_the_
 def test_stand_ins_for_a_class_that_still_has_images_train_only_the_delivered_model():
     """Their mean comes from the earlier images of that class, which the folds test again."""
     solver = Logistic(Logistic.Params(**ONE))._solvers((DIM,), folds.MODELS)[0]
-    server = {_stand_ins.FEATURES: drawn(4, 1).x, _stand_ins.LABELS: torch.tensor([1.0, 1, 2, 2])}
+    server = {stand_ins.FEATURES: drawn(4, 1).x, stand_ins.LABELS: torch.tensor([1.0, 1, 2, 2])}
     heads = [torch.zeros(CLASSES, folds.MODELS, DIM + 1)]
-    moved = _stand_ins.advanced(server, torch.tensor([50.0, 2, 0]), solver, heads, torch.ones(CLASSES))
-    is_trained = moved[_stand_ins.OWN + "targets"].any(dim=2)
+    moved = stand_ins.advanced(server, torch.tensor([50.0, 2, 0]), solver, heads, torch.ones(CLASSES))
+    is_trained = moved[stand_ins.OWN + "targets"].any(dim=2)
     assert is_trained.tolist() == [[True] + [False] * 5] * 2 + [[True] * 6] * 2

@@ -10,8 +10,8 @@ from PIL import Image
 import quorate
 from quorate.orchestrator.storage.journal import read_journal
 from quorate.schemas.evaluations import Evaluations
-from quorate.workers import personal_model
 from quorate.workers.inference.adapter_file import read_adapter
+from quorate.workers.linear import personal_model
 from tests.support.site_federation import Federation
 
 FRAMES = 20

@@ -16,9 +16,9 @@ from sklearn.model_selection import LeaveOneGroupOut, cross_val_predict
 import quorate
 from quorate.orchestrator.discovery.reading import Choices
 from quorate.orchestrator.use.labelled.source import read_labelled
-from quorate.orchestrator.use.review import left_out_scores as ridge
 from quorate.orchestrator.use.review import suspects
 from quorate.schemas.errors import ConfigError, DataError
+from quorate.workers.linear import left_out_scores as ridge
 from tests.support.api_experiments import TOY, asked
 from tests.support.reading import read_table
 from tests.support.site_federation import command, site_in

@@ -20,7 +20,7 @@ from quorate.orchestrator.storage.journal import read_journal
 from quorate.schemas.evaluations import Evaluations
 from quorate.workers.execution import _copy_search
 from quorate.workers.governance.kept_results import KeptResults
-from quorate.workers.own_model import OutOfTime
+from quorate.workers.linear.own_model import OutOfTime
 from tests.support.site_federation import TOY, Federation, command
 from tests.support.toys import paint
 

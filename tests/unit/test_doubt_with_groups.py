@@ -21,7 +21,7 @@ from quorate.workers.data._shared_groups import Overlap, overlaps
 from quorate.workers.execution._doubt_sums import _bins, _pooled
 from quorate.workers.execution._pairing import grouped_pairs
 from quorate.workers.execution.owner_scores import Evaluation, Scored
-from quorate.workers.personal_model import adapt
+from quorate.workers.linear.personal_model import adapt
 from quorate.workers.tensors import generator
 
 SIZES = {

@@ -5,8 +5,8 @@ import torch
 from torch.nn import functional
 
 from quorate.orchestrator.use.adapting.check import checked
-from quorate.workers import few_labels
-from quorate.workers.few_labels import Labels, answers, fit
+from quorate.workers.linear import few_labels
+from quorate.workers.linear.few_labels import Labels, answers, fit
 
 CLASSES, DIM = 4, 40
 CENTRES = 3 * torch.eye(CLASSES + 1, DIM)

@@ -23,9 +23,10 @@ from quorate.workers.data.images import Images
 from quorate.workers.data.owners import owners_of
 from quorate.workers.data.path_list import PathList
 from quorate.workers.execution import worker
+from quorate.workers.linear import admm
+from quorate.workers.linear.own_model import fit_alone
 from quorate.workers.method import Examples
-from quorate.workers.methods import _admm, logistic
-from quorate.workers.own_model import fit_alone
+from quorate.workers.methods import logistic
 from tests.support import toys
 from tests.support.embedded import run
 from tests.support.small_runs import SYNC, small
@@ -110,7 +111,7 @@ def test_logistic_makes_no_copy_of_all_features_and_sends_the_same(monkeypatch):
     method = logistic.Logistic(logistic.Logistic.Params())
     client = toys.client(setting, "c", method.init(setting).tensors[ALL], train=drawn(1000), val=drawn(250))
     whole = method.train(client)
-    monkeypatch.setattr(_admm, "CHUNK", 99)
+    monkeypatch.setattr(admm, "CHUNK", 99)
     with Copies(client.train.x.numel(), client.train.x) as copies:
         chunked = method.train(client)
     assert copies.most == 0

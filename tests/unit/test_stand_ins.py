@@ -8,8 +8,8 @@ import torch
 
 from quorate.schemas.messages import ALL
 from quorate.workers.data._statistics import UnitParts
+from quorate.workers.linear import stand_ins
 from quorate.workers.method import SOLVER, Client, Examples, State, added
-from quorate.workers.methods import _stand_ins
 from quorate.workers.methods.logistic import Logistic
 from quorate.workers.tensors import fingerprint, generator
 from tests.support import toys
@@ -99,7 +99,7 @@ def test_a_run_with_images_of_all_earlier_classes_is_not_changed():
 
 def test_stand_ins_go_when_a_late_owner_brings_images_of_their_class():
     state = trained(started(first()), [NEW, (30, 30, 30, 0, 0, 0)])
-    assert state.server[_stand_ins.LABELS].unique().tolist() == [3]
+    assert state.server[stand_ins.LABELS].unique().tolist() == [3]
     assert recalls(state).min() > 0.85
 
 

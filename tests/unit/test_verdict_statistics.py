@@ -14,7 +14,7 @@ from quorate.schemas.benefit import Baselines
 from quorate.schemas.evaluations import Evaluations
 from quorate.workers.execution import owner_scores
 from quorate.workers.execution._pairing import grouped_pairs, paired
-from quorate.workers.own_model import image_weights
+from quorate.workers.linear.own_model import image_weights
 
 RUNS = 500
 

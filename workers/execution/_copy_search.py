@@ -38,8 +38,8 @@ from quorate.workers.data.path_list import PathList
 from quorate.workers.data.thumbnails import _OUTLINE_SIDE, BATCH, Thumbnails
 from quorate.workers.execution.owner_scores import Evaluation
 from quorate.workers.execution.resources import Resources
+from quorate.workers.linear.own_model import OutOfTime
 from quorate.workers.method import Method
-from quorate.workers.own_model import OutOfTime
 from quorate.workers.plugins import load
 from quorate.workers.setting import Setting
 

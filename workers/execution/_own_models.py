@@ -8,7 +8,7 @@ import torch
 from quorate.schemas.errors import BlobCorrupt, BlobMissing, CodecError, ConnectionTooSlow
 from quorate.schemas.messages import BlobRef, Ref, UploadTarget
 from quorate.workers.execution.blob_client import BlobClient
-from quorate.workers.own_model import Head
+from quorate.workers.linear.own_model import Head
 from quorate.workers.tensors import is_finite, pack, unpack
 
 HEADS = 2

@@ -18,9 +18,9 @@ from quorate.workers.execution.blob_client import BlobClient
 from quorate.workers.execution.owner_scores import Evaluation
 from quorate.workers.execution.private_state import PrivateStore
 from quorate.workers.execution.resources import Resources
+from quorate.workers.linear.own_model import Head, OutOfTime
+from quorate.workers.linear.personal_model import folder_name
 from quorate.workers.method import Examples, Method
-from quorate.workers.own_model import Head, OutOfTime
-from quorate.workers.personal_model import folder_name
 from quorate.workers.setting import Setting
 
 

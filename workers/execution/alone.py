@@ -14,10 +14,10 @@ from quorate.schemas.class_scores import Predictions
 from quorate.workers.execution._pairing import grouped_pairs
 from quorate.workers.execution.owner_scores import Evaluation, Scored, Turn
 from quorate.workers.execution.resources import select
+from quorate.workers.linear.own_model import Head, OwnModel, fit_alone, image_weights, indicators
+from quorate.workers.linear.personal_model import PersonalModel, adapt
 from quorate.workers.method import Examples
 from quorate.workers.objectives import log_odds
-from quorate.workers.own_model import Head, OwnModel, fit_alone, image_weights, indicators
-from quorate.workers.personal_model import PersonalModel, adapt
 from quorate.workers.setting import Setting
 from quorate.workers.tensors import Tensors
 

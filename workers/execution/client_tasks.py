@@ -34,9 +34,9 @@ from quorate.workers.execution.owner_scores import Evaluation, joined, pooled
 from quorate.workers.execution.private_state import PrivateStore
 from quorate.workers.execution.resources import Resources, concatenate, select
 from quorate.workers.execution.scorer import Scorer
-from quorate.workers.folds import fold_numbers
+from quorate.workers.linear.folds import fold_numbers
+from quorate.workers.linear.visitors import OnEmbedding, visitors_model
 from quorate.workers.method import Client, Examples, Method, Update
-from quorate.workers.methods._visitors import OnEmbedding, visitors_model
 from quorate.workers.pipeline import (
     Codec,
     Transform,

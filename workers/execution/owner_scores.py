@@ -16,8 +16,8 @@ from quorate.workers.data.owners import Owner
 from quorate.workers.data.train_test_split import Parts
 from quorate.workers.execution._pairing import grouped_pairs, paired
 from quorate.workers.execution.predictions import count_predictions, histograms
+from quorate.workers.linear.own_model import image_weights
 from quorate.workers.objectives import is_right, log_odds
-from quorate.workers.own_model import image_weights
 from quorate.workers.rare_classes import rare_classes
 
 

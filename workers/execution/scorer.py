@@ -11,8 +11,8 @@ from quorate.workers.data.owners import Owner
 from quorate.workers.execution._pairing import units_in
 from quorate.workers.execution.owner_scores import Scored, Turn, joined
 from quorate.workers.execution.resources import select
-from quorate.workers.folds import OUTSIDE_THE_OUTLINE, next_fold
 from quorate.workers.inference._familiar import Distance, distance_of
+from quorate.workers.linear.folds import OUTSIDE_THE_OUTLINE, next_fold
 from quorate.workers.method import _FAMILIAR, Examples, Method
 from quorate.workers.setting import Setting
 from quorate.workers.tensors import Tensors

@@ -13,7 +13,7 @@ from quorate.workers.execution.private_state import PrivateFiles
 from quorate.workers.execution.resources import Resources
 from quorate.workers.execution.site import shared_domains
 from quorate.workers.governance.kept_results import FACTS, MODEL, PERSONAL, PRIVATE, KeptResults
-from quorate.workers.personal_model import folder_name
+from quorate.workers.linear.personal_model import folder_name
 from quorate.workers.pipeline import of_method
 from quorate.workers.tensors import Tensors, pack
 

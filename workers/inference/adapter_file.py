@@ -18,7 +18,7 @@ from quorate.schemas.base import Choice
 from quorate.schemas.errors import CodecError, ConfigError
 from quorate.schemas.messages import ALL, VISITORS
 from quorate.schemas.validation_errors import error_text
-from quorate.workers.methods._visitors import on_embedding
+from quorate.workers.linear.visitors import on_embedding
 from quorate.workers.tensors import Tensors, below, fingerprint, is_finite, metadata, pack, unpack
 
 LARGEST = 4 * 2**30

@@ -29,10 +29,10 @@ from quorate.workers.inference._answer import Answer
 from quorate.workers.inference._familiar import distance_of
 from quorate.workers.inference._flags import Flags
 from quorate.workers.inference.adapter_file import Adapter, is_own, personal_steps, shared_part
+from quorate.workers.linear.personal_model import PersonalModel, fits
 from quorate.workers.method import Method
 from quorate.workers.models._inner_blocks import inner_blocks
 from quorate.workers.objectives import log_odds
-from quorate.workers.personal_model import PersonalModel, fits
 from quorate.workers.plugins import load
 from quorate.workers.setting import Setting, agree
 from quorate.workers.tensors import Tensors, below

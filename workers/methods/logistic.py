@@ -1,11 +1,11 @@
-"""Logistic regression over the images of all clients, by ADMM on sums (see `_admm`).
+"""Logistic regression over the images of all clients, by ADMM on sums (see `admm`).
 
 Steps belong to images, so it does not matter who owns which. The targets of a client that is away stay as they are.
 
 With `model.inner_blocks` a second solver works on the embedding and the statistics together. The head on the embedding
 is trained all the same: it serves sites that took no part, and the owners too if it validates better.
 
-With `use_all_labels` each solver also trains the models of cross-validation (see `workers.folds`).
+With `use_all_labels` each solver also trains the models of cross-validation (see `workers.linear.folds`).
 """
 
 from collections.abc import Mapping, Sequence
@@ -21,11 +21,9 @@ from torch.nn import functional
 
 from quorate.schemas.base import Frozen
 from quorate.schemas.messages import ALL
-from quorate.workers.folds import CHOICES, LEFT_OUT, MODELS, NO_FOLD, OUTSIDE_THE_OUTLINE, VALIDATION, models_without
 from quorate.workers.inference._familiar import first_outline, outline
-from quorate.workers.method import _FAMILIAR, INNER, SOLVER, Client, Examples, Method, State, Traits, Update, added
-from quorate.workers.methods import _admm, _class_means, _sketch, _stand_ins
-from quorate.workers.methods._admm import (  # noqa: F401  earlier releases had them all here
+from quorate.workers.linear import admm, class_means, sketch, stand_ins
+from quorate.workers.linear.admm import (  # noqa: F401  earlier releases had them all here
     BIAS_PENALTY,
     CHUNK,
     MIN_VARIANCE,
@@ -38,7 +36,7 @@ from quorate.workers.methods._admm import (  # noqa: F401  earlier releases had 
     Penalty,
     proximal_logits,
 )
-from quorate.workers.methods._candidates import (
+from quorate.workers.linear.candidates import (
     NONE,
     Chosen,
     HeadWithCandidates,
@@ -49,6 +47,16 @@ from quorate.workers.methods._candidates import (
     starts,
     with_head,
 )
+from quorate.workers.linear.folds import (
+    CHOICES,
+    LEFT_OUT,
+    MODELS,
+    NO_FOLD,
+    OUTSIDE_THE_OUTLINE,
+    VALIDATION,
+    models_without,
+)
+from quorate.workers.method import _FAMILIAR, INNER, SOLVER, Client, Examples, Method, State, Traits, Update, added
 from quorate.workers.methods._moments import symmetric
 from quorate.workers.setting import Setting
 from quorate.workers.tensors import Tensors
@@ -148,7 +156,7 @@ class Logistic(Method):
         super().__init__(params)
         self.penalties = [*map(Penalty, params.penalties), *(Penalty(whitened=w) for w in params.whitened_penalties)]
         self.grid = list(product(self.penalties, params.priors))
-        self._regressions: dict[str, _admm.Regression] = {}
+        self._regressions: dict[str, admm.Regression] = {}
 
     def build(self, setting: Setting, group: str, generator: torch.Generator) -> nn.Module:
         """The head, which starts as zero-shot."""
@@ -182,7 +190,7 @@ class Logistic(Method):
         classes, widths = len(model["weight"]), _widths(model)
         shapes = _shapes_by_part(GRAM, [((width + 1) * (width + 2) // 2,) for width in widths]) | {COUNTS: (classes,)}
         if CHOICES in model:
-            shapes |= _shapes_by_part(SKETCH, [(width + 1, len(_sketch.columns(width))) for width in widths])
+            shapes |= _shapes_by_part(SKETCH, [(width + 1, len(sketch.columns(width))) for width in widths])
         for solver in self._solvers_of(model):
             shapes |= dict(zip(solver.names(PRODUCTS), solver.shapes(classes), strict=True))
             shapes[solver.scores] = (solver.count,)
@@ -232,27 +240,27 @@ class Logistic(Method):
         counts = sums[COUNTS].round()
         if any(name.startswith(_FAMILIAR) for name in model) and (is_first or not sums[GRAM].equal(state.server[GRAM])):
             model |= outline(_outlined(grams, sums))
-        sums = _stand_ins.drawn(sums, counts, grams, [[head[:: _models(model)] for head in parts] for parts in priors])
+        sums = stand_ins.drawn(sums, counts, grams, [[head[:: _models(model)] for head in parts] for parts in priors])
         for solver in solvers:
             heads = solver.first_heads(starts(solver, model)) if is_first else candidates(solver, model)
-            sums = _stand_ins.advanced(sums, counts, solver, heads, model["solver.class_weights"])
-        totals, grams = _stand_ins.included(sums, grams)
+            sums = stand_ins.advanced(sums, counts, solver, heads, model["solver.class_weights"])
+        totals, grams = stand_ins.included(sums, grams)
         for solver, start in zip(solvers, priors, strict=True):
             fitted = solver.fit(grams, totals, start, server_lr)
-            totals = _stand_ins.cautious(totals, solver)
-            model |= {SOLVER + name: t for name, t in zip(solver.names(_admm.CANDIDATES), fitted, strict=True)}
+            totals = stand_ins.cautious(totals, solver)
+            model |= {SOLVER + name: t for name, t in zip(solver.names(admm.CANDIDATES), fitted, strict=True)}
         delivered, *of_folds = choices(solvers, totals)
         model = {n: t for n, t in with_head(solvers, model, delivered, [0]).items() if not n.startswith(LEFT_OUT)}
         if of_folds:
             model[CHOICES] = torch.tensor(of_folds, dtype=torch.float32)
-        weights = _balanced(_stand_ins.counted(sums, counts)) if self.params.class_weight else torch.ones(len(counts))
+        weights = _balanced(stand_ins.counted(sums, counts)) if self.params.class_weight else torch.ones(len(counts))
         return replace(state, tensors={ALL: model | {"solver.class_weights": server_lr * weights}}, server=sums)
 
     def model_change(self, before: State, after: State) -> float:
         """How far the average candidate has turned, in the solver where that is most. No score has a part in it."""
         old, new = before.tensors[ALL], after.tensors[ALL]
         grams = _grams(after.server, _widths(new))
-        angles = (_admm.turned(candidates(s, old), candidates(s, new), grams) for s in self._solvers_of(new))
+        angles = (admm.turned(candidates(s, old), candidates(s, new), grams) for s in self._solvers_of(new))
         return max(float(of_solver.mean()) for of_solver in angles)
 
     def memory_of(self, earlier: State | None, places: Sequence[int], classes: int) -> Tensors:
@@ -262,19 +270,19 @@ class Logistic(Method):
         """
         server = earlier.server if earlier else {}
         if earlier and GRAM in server:
-            server = _stand_ins.memory(server, server[COUNTS].round(), _means(earlier.tensors[ALL], server))
-        known = {name: server[name] for name in (_stand_ins.EARLIER_COUNTS, _stand_ins.EARLIER_MEANS) if name in server}
-        return _stand_ins.placed(known or {_stand_ins.EARLIER_COUNTS: torch.ones(len(places))}, places, classes)
+            server = stand_ins.memory(server, server[COUNTS].round(), _means(earlier.tensors[ALL], server))
+        known = {name: server[name] for name in (stand_ins.EARLIER_COUNTS, stand_ins.EARLIER_MEANS) if name in server}
+        return stand_ins.placed(known or {stand_ins.EARLIER_COUNTS: torch.ones(len(places))}, places, classes)
 
-    def _solvers_of(self, model: Tensors) -> list[_admm.Solver]:
+    def _solvers_of(self, model: Tensors) -> list[admm.Solver]:
         return self._solvers(_widths(model), _models(model))
 
-    def _solvers(self, widths: tuple[int, ...], models: int = 1) -> list[_admm.Solver]:
+    def _solvers(self, widths: tuple[int, ...], models: int = 1) -> list[admm.Solver]:
         """The one on the embedding, and one on all parts of the feature if there are several."""
-        solvers = [_admm.Solver(tuple(self.penalties), self.params.priors, widths[:1], "", self._regressions, models)]
+        solvers = [admm.Solver(tuple(self.penalties), self.params.priors, widths[:1], "", self._regressions, models)]
         if widths[1:]:
             penalties = tuple(map(Penalty, self.params.inner_penalties))
-            solvers.append(_admm.Solver(penalties, self.params.priors[:1], widths, INNER, self._regressions, models))
+            solvers.append(admm.Solver(penalties, self.params.priors[:1], widths, INNER, self._regressions, models))
         return solvers
 
 
@@ -284,22 +292,22 @@ def _models(model: Tensors) -> int:
 
 def _widths(model: Tensors) -> tuple[int, ...]:
     """Of the embedding, and of each vector of statistics."""
-    parts = [name for name in model if name.startswith(SOLVER + INNER) and name.endswith(_admm.CANDIDATES)]
-    statistics = (model[f"{SOLVER}{INNER}{part}.{_admm.CANDIDATES}"].shape[2] - 1 for part in range(1, len(parts)))
+    parts = [name for name in model if name.startswith(SOLVER + INNER) and name.endswith(admm.CANDIDATES)]
+    statistics = (model[f"{SOLVER}{INNER}{part}.{admm.CANDIDATES}"].shape[2] - 1 for part in range(1, len(parts)))
     return (model["weight"].shape[1], *statistics)
 
 
-def _grams(sums: Tensors, widths: tuple[int, ...]) -> _admm.Parts:
+def _grams(sums: Tensors, widths: tuple[int, ...]) -> admm.Parts:
     """Z^T Z of each part."""
     triangles = (sums[GRAM], *sums.get(_INNER_GRAM, ()))
     return [symmetric(triangle, width + 1) for triangle, width in zip(triangles, widths, strict=True)]
 
 
-def _outlined(grams: _admm.Parts, sums: Tensors) -> _admm.Parts:
+def _outlined(grams: admm.Parts, sums: Tensors) -> admm.Parts:
     """The moments of the images that the outline may see."""
     if SKETCH not in sums:
         return grams
-    return [_sketch.estimated_gram(sketch) for sketch in (sums[SKETCH], *sums.get(_INNER_SKETCH, ()))]
+    return [sketch.estimated_gram(part) for part in (sums[SKETCH], *sums.get(_INNER_SKETCH, ()))]
 
 
 def _means(model: Tensors, sums: Tensors) -> torch.Tensor:
@@ -307,12 +315,12 @@ def _means(model: Tensors, sums: Tensors) -> torch.Tensor:
     grams, heads = _grams(sums, _widths(model)), [torch.cat([model["weight"], model["bias"][:, None]], dim=1)]
     for part in range(1, len(grams)):
         best = int(sums[INNER + SCORES].view(_models(model), -1)[0].argmin())
-        heads.append(model[f"{SOLVER}{INNER}{part}.{_admm.CANDIDATES}"][:, best])
+        heads.append(model[f"{SOLVER}{INNER}{part}.{admm.CANDIDATES}"][:, best])
     counts = sums[COUNTS].round()
-    return torch.cat([_class_means.from_own_images(*pair, counts) for pair in zip(heads, grams, strict=True)], dim=1)
+    return torch.cat([class_means.from_own_images(*pair, counts) for pair in zip(heads, grams, strict=True)], dim=1)
 
 
-def _priors(solvers: list[_admm.Solver], model: Tensors) -> Tensors:
+def _priors(solvers: list[admm.Solver], model: Tensors) -> Tensors:
     """The server's tensors before the first sum."""
     return {
         name: head.double()
@@ -337,7 +345,7 @@ def _first_private(client: Client) -> Tensors:
 
 
 def _scores(
-    solver: _admm.Solver, heads: _admm.Parts, client: Client, train: Examples, folds: torch.Tensor | None
+    solver: admm.Solver, heads: admm.Parts, client: Client, train: Examples, folds: torch.Tensor | None
 ) -> torch.Tensor:
     """Of the candidates, on the validation images and on the folds that they leave out."""
     weights = client.incoming["solver.class_weights"]
@@ -349,15 +357,15 @@ def _scores(
 
 def _moments(examples: Examples, classes: int, widths: tuple[int, ...], folds: torch.Tensor | None = None) -> Tensors:
     counts = functional.one_hot(examples.y, classes).sum(dim=0).float()
-    moments = _by_part(GRAM, _admm.second_moments(examples, widths)) | {COUNTS: counts}
+    moments = _by_part(GRAM, admm.second_moments(examples, widths)) | {COUNTS: counts}
     if folds is None:
         return moments
     is_outlined = ~torch.isin(folds, folds.new_tensor(OUTSIDE_THE_OUTLINE))
     outlined = Examples(examples.x[is_outlined], examples.y[is_outlined])
-    return moments | _by_part(SKETCH, _sketch.sketches(outlined, widths))
+    return moments | _by_part(SKETCH, sketch.sketches(outlined, widths))
 
 
-def _by_part(name: str, parts: _admm.Parts) -> Tensors:
+def _by_part(name: str, parts: admm.Parts) -> Tensors:
     """The tensor of the embedding, and those of the statistics as one."""
     first, *others = parts
     return {name: first, INNER + name: torch.stack(others)} if others else {name: first}

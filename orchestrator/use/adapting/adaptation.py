@@ -19,11 +19,11 @@ from quorate.orchestrator.use.scoring.seen import record_of
 from quorate.schemas.adaptation import Adaptation
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.validation_errors import suggestion
-from quorate.workers import few_labels
 from quorate.workers.data._scoring_split import learned_from
-from quorate.workers.few_labels import Labels
 from quorate.workers.inference.adapter_file import Adapter, with_adaptation
 from quorate.workers.inference.classifier import Classifier, attached
+from quorate.workers.linear import few_labels
+from quorate.workers.linear.few_labels import Labels
 from quorate.workers.tensors import Tensors
 from quorate.workers.training import one_thread
 

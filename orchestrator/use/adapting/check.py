@@ -8,10 +8,10 @@ import torch
 from quorate.orchestrator.formatting import counted, percent
 from quorate.schemas._paired import Difference, difference, quantile
 from quorate.schemas.adaptation import Adaptation, AdaptationCheck
-from quorate.workers import few_labels
 from quorate.workers.execution._pairing import paired
-from quorate.workers.few_labels import Labels
-from quorate.workers.own_model import image_weights
+from quorate.workers.linear import few_labels
+from quorate.workers.linear.few_labels import Labels
+from quorate.workers.linear.own_model import image_weights
 
 FEWEST_UNITS, FEWEST_PER_CLASS = 10, 2
 """Groups or single images that a comparison needs: in all, and of each class that has any."""

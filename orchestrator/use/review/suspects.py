@@ -14,7 +14,6 @@ from quorate.orchestrator.discovery.show.new_experiment import PARAMS, PHOTOS, _
 from quorate.orchestrator.formatting import listed
 from quorate.orchestrator.use.labelled.source import Labelled
 from quorate.orchestrator.use.labelled_features import readable_features
-from quorate.orchestrator.use.review.left_out_scores import left_out_scores
 from quorate.schemas._suspect import Suspect
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.experiment import Model
@@ -25,6 +24,7 @@ from quorate.workers.data.features import Features
 from quorate.workers.data.owners import Owner, Owners
 from quorate.workers.data.train_test_split import all_for_testing
 from quorate.workers.governance.refusals import of_backbone
+from quorate.workers.linear.left_out_scores import left_out_scores
 from quorate.workers.plugins import load
 
 FEWEST_UNITS = 5

@@ -9,7 +9,7 @@ parts. The fixed point is still the regression on the whole feature, but the ser
 With seven parts that is a seventh of the bytes, and a fiftieth of the work to solve. Boyd et al. call this splitting
 across features (Distributed Optimization and Statistical Learning via ADMM, section 8.3).
 
-With cross-validation, all models of `workers.folds` share Z^T Z. An image that a model leaves out has no loss there, so
+With cross-validation, all models of `folds` share Z^T Z. An image that a model leaves out has no loss there, so
 its targets only follow that model's logits, and its label has no effect.
 """
 
@@ -21,7 +21,7 @@ from itertools import product
 import torch
 from torch.nn import functional
 
-from quorate.workers.folds import learns, votes
+from quorate.workers.linear.folds import learns, votes
 from quorate.workers.method import Examples
 from quorate.workers.tensors import Tensors
 
@@ -114,7 +114,7 @@ class Solver:
 
     widths: of these parts. The first is the embedding; the others are standardised. prefix: of its tensors' names.
     regressions: the last ones that it made, which only save time. The moments change only when a new client counts.
-    models: how often it trains all candidates, which then follow each other model by model (see `workers.folds`).
+    models: how often it trains all candidates, which then follow each other model by model (see `folds`).
     """
 
     penalties: tuple[Penalty, ...]

@@ -9,9 +9,9 @@ from torch.nn import functional
 
 from quorate.schemas.splits import FOLDS
 from quorate.workers.adapters.linear import LinearHead
-from quorate.workers.folds import CHOICES, left_out_name, next_fold
+from quorate.workers.linear import admm
+from quorate.workers.linear.folds import CHOICES, left_out_name, next_fold
 from quorate.workers.method import INNER, SOLVER
-from quorate.workers.methods import _admm
 from quorate.workers.tensors import Tensors, below
 
 NONE = -1
@@ -50,7 +50,7 @@ class HeadWithStatistics(HeadWithCandidates):
     zeros if the head on the embedding validates better.
     """
 
-    def __init__(self, texts: torch.Tensor, scale: float, count: int, inner: _admm.Solver) -> None:
+    def __init__(self, texts: torch.Tensor, scale: float, count: int, inner: admm.Solver) -> None:
         super().__init__(texts, scale, count, has_folds=inner.models > 1)
         self.inner_blocks = nn.Module()
         self.inner_blocks.register_buffer("weight", torch.zeros(len(texts), sum(inner.widths)))
@@ -58,7 +58,7 @@ class HeadWithStatistics(HeadWithCandidates):
         self.solver.inner_blocks = nn.ModuleList(nn.Module() for _ in inner.widths)
         self.solver.inner_blocks.register_buffer("chosen", torch.zeros(2))
         for part, shape in zip(self.solver.inner_blocks, inner.shapes(len(texts)), strict=True):
-            part.register_buffer(_admm.CANDIDATES, torch.zeros(shape))
+            part.register_buffer(admm.CANDIDATES, torch.zeros(shape))
 
     def forward(self, x: torch.Tensor) -> torch.Tensor:
         """The embedding and the statistics, each of length 1 -> logits (B, K)."""
@@ -66,9 +66,9 @@ class HeadWithStatistics(HeadWithCandidates):
         return super().forward(x[:, : self.weight.shape[1]]) + self.scale * more
 
 
-def candidates(solver: _admm.Solver, model: Tensors) -> _admm.Parts:
+def candidates(solver: admm.Solver, model: Tensors) -> admm.Parts:
     """Those of each part of a solver."""
-    return [model[SOLVER + name] for name in solver.names(_admm.CANDIDATES)]
+    return [model[SOLVER + name] for name in solver.names(admm.CANDIDATES)]
 
 
 def at_start(model: Tensors, folds: Sequence[int]) -> Tensors:
@@ -76,14 +76,14 @@ def at_start(model: Tensors, folds: Sequence[int]) -> Tensors:
     return model | {name: t for name, t in below(left_out_name(folds), model).items() if name in model}
 
 
-def starts(solver: _admm.Solver, model: Tensors) -> _admm.Parts:
+def starts(solver: admm.Solver, model: Tensors) -> admm.Parts:
     """Of each part, the heads of version 0 for all models of a solver: (K * M, D + 1), class by class."""
     models = [model, *(at_start(model, (fold, next_fold(fold))) for fold in range(solver.models - 1))]
     parts = zip(*(_start(solver, one) for one in models), strict=True)
     return [torch.stack(heads, dim=1).flatten(0, 1) for heads in parts]
 
 
-def _start(solver: _admm.Solver, model: Tensors) -> _admm.Parts:
+def _start(solver: admm.Solver, model: Tensors) -> admm.Parts:
     """A head (K, D + 1) for each part of the solver. The mean of their logits is that of the model."""
     scale, head = model["solver.logit_scale"], torch.cat([model["weight"], model["bias"][:, None]], dim=1)
     if not solver.prefix:
@@ -93,7 +93,7 @@ def _start(solver: _admm.Solver, model: Tensors) -> _admm.Parts:
     return [len(heads) * scale * part for part in heads]
 
 
-def choices(solvers: Sequence[_admm.Solver], sums: Tensors) -> list[Chosen]:
+def choices(solvers: Sequence[admm.Solver], sums: Tensors) -> list[Chosen]:
     """The candidates with the lowest scores: for the delivered model, and then for each fold if there are folds."""
     first, *others = (sums[solver.scores].view(solver.models, -1) for solver in solvers)
     found = [Chosen(int(scores.argmin()), NONE) for scores in first]
@@ -104,8 +104,8 @@ def choices(solvers: Sequence[_admm.Solver], sums: Tensors) -> list[Chosen]:
     return found
 
 
-def with_head(solvers: Sequence[_admm.Solver], model: Tensors, chosen: Chosen, models: Sequence[int]) -> Tensors:
-    """The model whose head is the mean of the chosen candidates of some models (see `workers.folds`)."""
+def with_head(solvers: Sequence[admm.Solver], model: Tensors, chosen: Chosen, models: Sequence[int]) -> Tensors:
+    """The model whose head is the mean of the chosen candidates of some models (see `folds`)."""
     (head,) = _mean_heads(solvers[0], model, chosen.embedding, models)
     penalty, prior = solvers[0].grid[chosen.embedding]
     model = model | {
@@ -116,7 +116,7 @@ def with_head(solvers: Sequence[_admm.Solver], model: Tensors, chosen: Chosen, m
     return model | _addition(solvers[1], model, chosen.inner, models) if solvers[1:] else model
 
 
-def _addition(solver: _admm.Solver, model: Tensors, place: int, models: Sequence[int]) -> Tensors:
+def _addition(solver: admm.Solver, model: Tensors, place: int, models: Sequence[int]) -> Tensors:
     """What makes a candidate on all parts out of the head on the embedding; zeros for NONE."""
     names = (INNER + "weight", INNER + "bias", f"{SOLVER}{INNER}chosen")
     if place == NONE:
@@ -129,7 +129,7 @@ def _addition(solver: _admm.Solver, model: Tensors, place: int, models: Sequence
     return dict(zip(names, (weight, bias, torch.tensor([penalty.plain, prior])), strict=True))
 
 
-def _mean_heads(solver: _admm.Solver, model: Tensors, place: int, models: Sequence[int]) -> _admm.Parts:
+def _mean_heads(solver: admm.Solver, model: Tensors, place: int, models: Sequence[int]) -> admm.Parts:
     """Each part's share (K, D + 1) in the head, as a mean over the models."""
     places = [number * len(solver.grid) + place for number in models]
     scale = len(solver.widths) * model[SOLVER + "logit_scale"]

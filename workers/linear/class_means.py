@@ -6,7 +6,7 @@ A class lies where its logit is high. The covariance of the features says what e
 import torch
 from torch.nn import functional
 
-from quorate.workers.methods._admm import Parts
+from quorate.workers.linear.admm import Parts
 
 SEPARATION = 5.0
 """How far the logit of a class is above that of other images, in standard deviations within a class."""

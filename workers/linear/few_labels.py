@@ -14,8 +14,8 @@ from torch import nn
 from torch.nn import functional
 
 from quorate.workers.inference._temperature import confidence
-from quorate.workers.own_model import image_weights, indicators
-from quorate.workers.personal_model import PersonalModel, with_new_classes
+from quorate.workers.linear.own_model import image_weights, indicators
+from quorate.workers.linear.personal_model import PersonalModel, with_new_classes
 from quorate.workers.tensors import Tensors
 
 TRUST = 0.5

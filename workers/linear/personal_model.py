@@ -12,8 +12,8 @@ from torch.nn import functional
 
 from quorate.schemas.base import digest
 from quorate.workers.inference._temperature import confidence
+from quorate.workers.linear.own_model import Head, OwnModel, brier, indicators, merit
 from quorate.workers.objectives import log_odds
-from quorate.workers.own_model import Head, OwnModel, brier, indicators, merit
 from quorate.workers.tensors import Tensors
 
 JOINT, OWN, MIX = (0.0, 0.25, 0.5, 1.0, 1.5), (0.0, 0.25, 0.5, 1.0), (0.0, 0.5, 1.0)

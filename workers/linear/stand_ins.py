@@ -9,9 +9,9 @@ from collections.abc import Sequence
 import torch
 from torch.nn import functional
 
-from quorate.workers.folds import DELIVERED_ONLY, NO_FOLD
+from quorate.workers.linear import admm, class_means
+from quorate.workers.linear.folds import DELIVERED_ONLY, NO_FOLD
 from quorate.workers.method import Examples
-from quorate.workers.methods import _admm, _class_means
 from quorate.workers.tensors import Tensors
 
 EARLIER_COUNTS, EARLIER_MEANS = "earlier.counts", "earlier.means"
@@ -49,7 +49,7 @@ def counted(server: Tensors, counts: torch.Tensor) -> torch.Tensor:
     return counts + _average(counts) * lacking(server, counts)
 
 
-def drawn(server: Tensors, counts: torch.Tensor, grams: _admm.Parts, starts: Sequence[_admm.Parts]) -> Tensors:
+def drawn(server: Tensors, counts: torch.Tensor, grams: admm.Parts, starts: Sequence[admm.Parts]) -> Tensors:
     """The server's tensors with stand-ins for exactly the classes that need them. starts: the heads of version 0."""
     classes = lacking(server, counts).nonzero()[:, 0]
     if LABELS in server and torch.equal(torch.unique(server[LABELS].long()), classes):
@@ -68,12 +68,12 @@ def drawn(server: Tensors, counts: torch.Tensor, grams: _admm.Parts, starts: Seq
 
 
 def advanced(
-    server: Tensors, counts: torch.Tensor, solver: _admm.Solver, heads: _admm.Parts, weights: torch.Tensor
+    server: Tensors, counts: torch.Tensor, solver: admm.Solver, heads: admm.Parts, weights: torch.Tensor
 ) -> Tensors:
     """The server's tensors after a step of the stand-ins' targets. weights: of each class in the loss."""
     if LABELS not in server:
         return server
-    examples, names = _examples(server), solver.names(_admm.TARGETS)
+    examples, names = _examples(server), solver.names(admm.TARGETS)
     weights = weights * _average(counts) * len(torch.unique(examples.y)) / len(examples)
     kept = {name: server[OWN + name] for name in names if OWN + name in server}
     # The mean of a class comes from all its earlier images. If some are still there, the folds test on them.
@@ -83,17 +83,17 @@ def advanced(
     return server | {OWN + name: tensor for name, tensor in (targets | products).items()}
 
 
-def included(server: Tensors, grams: _admm.Parts) -> tuple[Tensors, _admm.Parts]:
+def included(server: Tensors, grams: admm.Parts) -> tuple[Tensors, admm.Parts]:
     """The sums and each part's Z^T Z, over the clients' images and the stand-ins."""
     if LABELS not in server:
         return server, grams
     sums = server | {name: t + server[OWN + name] for name, t in server.items() if OWN + name in server}
-    for rows, _ in _admm.chunks(_examples(server), [len(gram) - 1 for gram in grams]):
+    for rows, _ in admm.chunks(_examples(server), [len(gram) - 1 for gram in grams]):
         grams = [gram + z.double().T @ z.double() for gram, z in zip(grams, rows, strict=True)]
     return sums, grams
 
 
-def cautious(sums: Tensors, solver: _admm.Solver) -> Tensors:
+def cautious(sums: Tensors, solver: admm.Solver) -> Tensors:
     """The sums with scores by which only the strongest penalty can win, if the stand-ins rest on a guess.
 
     Weaker ones learn the errors of the guess, and no validation image shows that.
@@ -127,19 +127,19 @@ def _examples(server: Tensors) -> Examples:
     return Examples(server[FEATURES], server[LABELS].long())
 
 
-def _guessed_means(is_known: torch.Tensor, grams: _admm.Parts, starts: Sequence[_admm.Parts]) -> torch.Tensor:
-    known = _class_means.from_other_images([[part[is_known] for part in parts] for parts in starts], grams)
+def _guessed_means(is_known: torch.Tensor, grams: admm.Parts, starts: Sequence[admm.Parts]) -> torch.Tensor:
+    known = class_means.from_other_images([[part[is_known] for part in parts] for parts in starts], grams)
     means = known.new_zeros(len(is_known), known.shape[1])
     means[is_known] = known
     return means
 
 
-def _around(means: torch.Tensor, grams: _admm.Parts) -> torch.Tensor:
+def _around(means: torch.Tensor, grams: admm.Parts) -> torch.Tensor:
     """A feature for each row, in pairs with opposite noise. Parts that the means lack get the run's own mean."""
     generator, parts, start = torch.Generator().manual_seed(0), [], 0
     for gram in grams:
-        mean, covariance = _class_means.moments(gram)
-        covariance.diagonal().add_(OTHER_VARIANCE * covariance.diagonal().mean().clamp(min=0) + 2 * _admm.ROUNDING)
+        mean, covariance = class_means.moments(gram)
+        covariance.diagonal().add_(OTHER_VARIANCE * covariance.diagonal().mean().clamp(min=0) + 2 * admm.ROUNDING)
         noise = torch.randn(len(means) // 2, len(mean), generator=generator, dtype=mean.dtype)
         noise = noise @ torch.linalg.cholesky_ex(covariance).L.T
         centres = means[:, start : start + len(mean)] if start < means.shape[1] else mean
@@ -148,7 +148,7 @@ def _around(means: torch.Tensor, grams: _admm.Parts) -> torch.Tensor:
     return torch.cat(parts, dim=1).float()
 
 
-def _far(grams: _admm.Parts, head: torch.Tensor, classes: torch.Tensor) -> Examples:
+def _far(grams: admm.Parts, head: torch.Tensor, classes: torch.Tensor) -> Examples:
     """Features unlike the run's images, each with the one of these classes that the head on the embedding gives it.
 
     A head may be as sure of a class for the new images as for the real ones. Then only the distance tells them apart.

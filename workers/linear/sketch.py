@@ -8,8 +8,8 @@ from math import ceil
 
 import torch
 
+from quorate.workers.linear.admm import chunks
 from quorate.workers.method import Examples
-from quorate.workers.methods._admm import chunks
 
 MOST_COLUMNS = 64
 RIDGE = 1e-3
