@@ -27,3 +27,6 @@ ACCURACY: dict[Objective, str] = {
 
 THRESHOLD = 0.5
 """With several labels, an image gets each class whose probability is above this."""
+
+PRESENT, ABSENT, UNKNOWN = 1, 0, -1
+"""What is known of one of several labels in one image. An unknown label counts in no loss and in no score."""

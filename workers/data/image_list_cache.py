@@ -82,5 +82,5 @@ def _from_json(stored: dict[str, Any]) -> Images:
     values: dict[str, Any] = {k: tuple(value) if isinstance(value, list) else value for k, value in stored.items()}
     paths = {"paths": PathList(stored["paths"]), "skipped": tuple(map(Path, stored["skipped"]))}
     values |= {name: tuple(map(sys.intern, stored[name])) for name in stored.keys() & {"domains", "clients", "parts"}}
-    values["texts"] = tuple(map(tuple, stored.get("texts", ())))
+    values |= {name: tuple(map(tuple, stored.get(name, ()))) for name in ("texts", "unknown")}
     return Images(**values | paths | {"labels": np.array(stored["labels"], dtype=np.int64)})

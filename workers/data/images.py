@@ -43,8 +43,8 @@ NO_CLASS = -1
 
 UNREADABLE_HINT = "repair the file, or leave such files out: data.params.on_unreadable: skip"
 
-_PER_IMAGE = ("domains", "clients", "parts", "groups", "texts", "names", "contents", "stamps", "copies")
-_COMMON = ("classes", "objective", "is_val_added", "is_pinned", "group_spellings")
+_PER_IMAGE = ("domains", "clients", "parts", "groups", "texts", "unknown", "names", "contents", "stamps", "copies")
+_COMMON = ("classes", "objective", "recorded", "is_val_added", "is_pinned", "group_spellings")
 
 
 @dataclass(frozen=True)
@@ -60,6 +60,9 @@ class Images:
     splits: domains with the name of a part of a split, e.g. `test`. They may be either.
     texts: all labels or all captions of each image, unless the objective is `single_label`. `labels` then only serves
     to divide the images.
+    unknown: for each image the labels of which the data do not say whether it has them; empty if there are none.
+    recorded: all labels that have a column, also those that no image has. Any other label is unknown for all images.
+    Empty if a label that the data never name is absent, as in a list of labels. `label_matrix` applies both.
     names: the original name of each file, if the data set is not in their order.
     contents, stamps: a hash of each file, and a sign of its last change. Empty until `image_contents` adds them.
     copies: a key for each image, which is the same for copies of one picture. Empty until `image_copies` adds them.
@@ -90,6 +93,8 @@ class Images:
     warnings: tuple[str, ...] = ()
     group_spellings: Mapping[str, Sequence[str]] | None = None
     findings: tuple[Finding, ...] = field(default=(), compare=False, repr=False)
+    unknown: tuple[tuple[str, ...], ...] = ()
+    recorded: tuple[str, ...] = ()
 
     def __len__(self) -> int:
         return len(self.paths)

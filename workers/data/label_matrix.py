@@ -1,0 +1,25 @@
+"""Which of several labels each image has, which it lacks, and which are unknown."""
+
+from collections.abc import Sequence
+
+import numpy as np
+import numpy.typing as npt
+
+from quorate.schemas.names import reading
+from quorate.schemas.objective import ABSENT, PRESENT, UNKNOWN
+from quorate.workers.data.images import Images
+
+LabelMatrix = npt.NDArray[np.int8]
+"""PRESENT, ABSENT or UNKNOWN for each image and label: (N, K)."""
+
+
+def label_matrix(images: Images, labels: Sequence[str]) -> LabelMatrix:
+    """Return a column for each of these labels. Other labels of the images are ignored."""
+    columns = {reading(name): column for column, name in enumerate(labels)}
+    matrix = np.full((len(images), len(labels)), ABSENT, dtype=np.int8)
+    if recorded := set(map(reading, images.recorded)):
+        matrix[:, [column for name, column in columns.items() if name not in recorded]] = UNKNOWN
+    for value, names_by_image in ((UNKNOWN, images.unknown), (PRESENT, images.texts)):
+        for row, names in enumerate(names_by_image):
+            matrix[row, [columns[name] for name in map(reading, names) if name in columns]] = value
+    return matrix
