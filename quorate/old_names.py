@@ -86,12 +86,22 @@ RENAMED = {
     "orchestrator.view": {"ALIKE": "SHOWN_REPEATS", "View": "ProgressDisplay"},
     "orchestrator.vigil": {"ASTRAY": "LOST_AFTER"},
     "quorate.orchestrator.api.discovery.summary": {"MOST_NAMES": "orchestrator.formatting.MOST_NAMES"},
+    "quorate.orchestrator.engine.registration": {
+        "against_all_labels": "compat.functions.against_all_labels",
+        "MASKS_NEED_FOLDS": "orchestrator.experiment.fold_rules.MASKS_NEED_FOLDS",
+        "MOST_MASKED_CLASSES": "orchestrator.experiment.fold_rules.MOST_MASKED_CLASSES",
+        "WITHOUT_ALL_LABELS": "orchestrator.experiment.fold_rules.WITHOUT_ALL_LABELS",
+    },
     "quorate.orchestrator.reports.html.pictures": {"of_test_splits": "compat.functions.of_test_splits"},
     "quorate.orchestrator.reports.plain_text": {"closing_lines": "compat.functions.closing_lines"},
     "quorate.orchestrator.storage.run_folder": {"find_best": "compat.functions.find_best"},
     "quorate.orchestrator.storage.snapshots": {"find_version": "compat.functions.find_version"},
     "quorate.schemas.messages": {"knows_stacks": "compat.functions.knows_stacks"},
     "quorate.workers.data.images": {"read_folder": "workers.data.reading.loader.read_folder"},
+    "quorate.workers.methods._visitors": {
+        "needs_statistics": "workers.linear.model_tensors.needs_statistics",
+        "on_embedding": "compat.functions.on_embedding",
+    },
     "quorate.workers.pixels.decoding_processes": {
         "fastest_decoder": "compat.decoders.fastest_decoder",
         "read_fastest": "workers.pixels.decoding_processes.read_resized",

@@ -21,9 +21,10 @@ from quorate.workers.data._statistics import UnitParts, image_features
 from quorate.workers.data.features import Features
 from quorate.workers.linear.admm import PRODUCTS
 from quorate.workers.linear.folds import MODELS, learns
+from quorate.workers.linear.moments import GRAM
 from quorate.workers.method import INNER, Client, Examples
 from quorate.workers.methods._moments import symmetric
-from quorate.workers.methods.logistic import GRAM, Logistic
+from quorate.workers.methods.logistic import Logistic
 from quorate.workers.pixels.decoding import find_images
 from quorate.workers.plugins import load
 from quorate.workers.setting import Setting, agree

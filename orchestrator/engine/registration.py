@@ -13,14 +13,16 @@ from pydantic import ValidationError
 
 from quorate import __version__
 from quorate.infra.blobs import BlobStore
+from quorate.old_paths import keep_released_names
 from quorate.orchestrator.engine.decision_log import DecisionLog
 from quorate.orchestrator.engine.events import site_facts
 from quorate.orchestrator.engine.run_state import RunState
+from quorate.orchestrator.experiment import fold_rules
 from quorate.orchestrator.storage import keys
 from quorate.schemas._site_classes import unknown_class
 from quorate.schemas.decisions import Joined, Postponed
 from quorate.schemas.errors import BlobCorrupt, BlobMissing
-from quorate.schemas.experiment import Experiment, Setting
+from quorate.schemas.experiment import Setting
 from quorate.schemas.messages import BlobRef, Description, Manifest, TaskFailure
 from quorate.schemas.names import alike, difference, reading
 from quorate.schemas.run_records import Commit, Event, OpenTask
@@ -44,12 +46,6 @@ CURES_OF_OLD_WORKERS = {
 OTHER_VERSION = "the run uses "
 """How the message of a worker begins that does not know a key of the experiment."""
 
-MASKS_NEED_FOLDS = "masks hide the sums of a fold only if all owners add to them"
-WITHOUT_ALL_LABELS = "a new run with use_all_labels: false can take it"
-
-MOST_MASKED_CLASSES = 12
-"""With SigLIP the first update then has 58 MB: below the limit of an invited key holder, and 47 s at 10 Mbit/s."""
-
 EARLIER_REFUSALS = ("this site sends only ", "this site needs sums of ", "this site is enrolled with ", OTHER_VERSION)
 """How the messages begin with which sites up to release 0.5 refuse every task of a kind."""
 
@@ -68,15 +64,14 @@ class Registration:
             return self._join(task, None, found)
         agreed = self._agreed()
         refused = objection(found, commit.descriptions, fingerprint=agreed.fingerprint, classes=agreed.classes or ())
-        if not refused and _lacks_folds(agreed.experiment, found):
-            refused = f"it cannot fill all folds, and {MASKS_NEED_FOLDS}; {WITHOUT_ALL_LABELS}"
+        refused = refused or fold_rules.against_late_site(agreed.experiment, found)
         self._join(task, None if refused else found, refused)
 
     def fail(self, failure: TaskFailure) -> None:
         """Refuse a site that says it cannot take part."""
         reason = refusal(failure.message)
         if reason.startswith(OTHER_VERSION) and self._agreed().experiment.use_all_labels:
-            reason += f"; or {WITHOUT_ALL_LABELS}"
+            reason += f"; or {fold_rules.WITHOUT_ALL_LABELS}"
         self._join(self.state.open[failure.task_id], None, reason)
 
     def _agreed(self) -> Setting:
@@ -111,6 +106,11 @@ class CheckedDescriptions:
 
     fitting: list[Description] = field(default_factory=list)
     refused: dict[str, str] = field(default_factory=dict)
+
+    @property
+    def older(self) -> list[str]:
+        """The sites whose workers do not know a key of the experiment."""
+        return [site for site, reason in self.refused.items() if reason.startswith(OTHER_VERSION)]
 
 
 def received(blobs: BlobStore, run: str, task: OpenTask, manifest: Manifest) -> Description | str:
@@ -172,28 +172,6 @@ def objection(
     return "" if names else "it holds no data"
 
 
-def against_all_labels(experiment: Experiment, found: CheckedDescriptions, classes: int) -> str:
-    """Why a run that begins must do without `use_all_labels`; empty if it need not."""
-    older = [site for site, reason in found.refused.items() if reason.startswith(OTHER_VERSION)]
-    if older and experiment.use_all_labels:
-        return f"{', '.join(older)} must be upgraded for use_all_labels"
-    is_large = experiment.sites and experiment.model.inner_blocks and _has_masked_folds(experiment)
-    if is_large and classes > MOST_MASKED_CLASSES:
-        return f"with masks and inner blocks, the folds of more than {MOST_MASKED_CLASSES} classes are too large"
-    unfit = [d.site or "the pool" for d in found.fitting if _lacks_folds(experiment, d)]
-    return f"{', '.join(unfit)} cannot fill all folds, and {MASKS_NEED_FOLDS}" if unfit else ""
-
-
-def _lacks_folds(experiment: Experiment, found: Description) -> bool:
-    """Whether a client would add nothing to the sums of some fold, so that masks would not hide those of others."""
-    training = (split for split in found.clients.values() if split.train)
-    return _has_masked_folds(experiment) and any(split.empty_folds or not split.cross_validated for split in training)
-
-
-def _has_masked_folds(experiment: Experiment) -> bool:
-    return bool(experiment.use_all_labels and experiment.secure_aggregation and not experiment.privacy)
-
-
 def classes_of(descriptions: Iterable[Description]) -> tuple[str, ...]:
     """All classes, sorted. Of equivalent spellings, such as `Boat` and `boat`, the one that most sites use."""
     count = Counter(name for d in descriptions for name in d.classes)
@@ -236,3 +214,6 @@ def _read(blobs: BlobStore, blob: BlobRef, largest: int) -> Description | str:
         return str(e.errors()[0]["msg"])
     except (BlobMissing, BlobCorrupt) as e:
         return str(e)
+
+
+keep_released_names(__name__)

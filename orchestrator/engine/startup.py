@@ -17,13 +17,12 @@ from quorate.orchestrator.engine.events import _first_warnings, _site_classes, a
 from quorate.orchestrator.engine.liveness import LivenessMonitor
 from quorate.orchestrator.engine.registration import (
     CheckedDescriptions,
-    against_all_labels,
     check_descriptions,
     classes_of,
     read_description,
 )
 from quorate.orchestrator.engine.startup_tasks import StartupTasks
-from quorate.orchestrator.experiment import _earlier_classes, starting_model
+from quorate.orchestrator.experiment import _earlier_classes, fold_rules, starting_model
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.experiment.preflight import needs_all_sites
 from quorate.orchestrator.experiment.privacy_rules import privacy_warnings
@@ -119,7 +118,7 @@ class Startup:
         found = self._described(asked)
         with self._failing_the_run():
             classes = starting_model.classes_of(self.plan.experiment, classes_of(found.fitting))
-        if obstacle := against_all_labels(self.plan.experiment, found, len(classes)):
+        if obstacle := fold_rules.against_folds(self.plan.experiment, found.fitting, found.older, len(classes)):
             asked = self._ask_without_all_labels(obstacle)
             found = self._described(asked)
         later = [*self.tasks.open.values(), *self.tasks.expired.values()]

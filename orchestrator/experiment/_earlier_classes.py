@@ -15,7 +15,7 @@ from quorate.schemas.errors import BlobCorrupt, BlobMissing
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.names import reading, unknown_names
 from quorate.workers.inference.adapter_file import flatten_groups
-from quorate.workers.linear.visitors import on_embedding
+from quorate.workers.linear.model_tensors import ModelTensors
 from quorate.workers.method import Method, State
 from quorate.workers.tensors import Tensors, fingerprint
 
@@ -48,7 +48,7 @@ def _has_made(commits: Commits, facts: AdapterFacts) -> bool:
     """Whether the adapter is from this run, and not from another one with its name. Raises BlobError."""
     models = commits.read(keys.version(commits.run, facts.version)).models[facts.version]
     tensors = flatten_groups({group: commits.get_model(blob) for group, blob in models.items()})
-    return facts.sha256 in (fingerprint(tensors), fingerprint(on_embedding(tensors)))
+    return facts.sha256 in (fingerprint(tensors), fingerprint(ModelTensors(tensors).on_embedding()))
 
 
 def server_tensors(facts: AdapterFacts, classes: Sequence[str], method: Method, earlier: State | None) -> Tensors:

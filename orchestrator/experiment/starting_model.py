@@ -20,9 +20,9 @@ from quorate.schemas.messages import ALL, VISITORS
 from quorate.schemas.names import reading, unknown_names
 from quorate.schemas.splits import FOLDS, EarlierRun, SplitChanges, SplitRecord
 from quorate.workers.inference.adapter_file import Adapter, by_group, of_group
-from quorate.workers.linear.folds import CHOICES, left_out_name, next_fold
-from quorate.workers.linear.visitors import needs_statistics
-from quorate.workers.method import _FAMILIAR, SOLVER, Method, State
+from quorate.workers.linear.folds import left_out_name, next_fold
+from quorate.workers.linear.model_tensors import ModelTensors, needs_statistics
+from quorate.workers.method import Method, State
 from quorate.workers.plugins import load, plugin_class
 from quorate.workers.tensors import Tensors
 
@@ -121,7 +121,7 @@ def with_model(state: State, adapter: Adapter, agreed: Setting, method: Method) 
 
 def _has_folds(adapter: Adapter, experiment: Experiment) -> bool:
     """Whether both runs cross-validate."""
-    return CHOICES in adapter.tensors and experiment.use_all_labels and not experiment.privacy
+    return ModelTensors(adapter.tensors).has_folds and experiment.use_all_labels and not experiment.privacy
 
 
 def _left_out(state: State, adapter: Adapter, agreed: Setting, method: Method) -> Tensors:
@@ -131,7 +131,7 @@ def _left_out(state: State, adapter: Adapter, agreed: Setting, method: Method) -
     for folds in (folds for fold in range(FOLDS) for folds in ((fold,), (fold, next_fold(fold)))):
         without = replace(adapter, tensors=earlier.without(adapter.tensors, folds, tuned=len(folds) == 1))
         model, prefix = _models(state, without, agreed, method)[ALL], left_out_name(folds)
-        found |= {prefix + n: t.clone() for n, t in model.items() if not n.startswith((SOLVER, _FAMILIAR))}
+        found |= {prefix + n: t.clone() for n, t in ModelTensors(model).learned().items()}
     return found
 
 
@@ -142,10 +142,9 @@ def _models(state: State, adapter: Adapter, agreed: Setting, method: Method) -> 
     for group, initial in state.tensors.items():
         found = {
             name: _with_new_classes(tensor, initial.get(name, tensor), adapter.facts.classes, agreed.classes or ())
-            for name, tensor in _model_for(group, earlier).items()
-            if not name.startswith((SOLVER, _FAMILIAR))
+            for name, tensor in ModelTensors(_model_for(group, earlier)).learned().items()
         }
-        found |= {name: tensor for name, tensor in initial.items() if name.startswith((SOLVER, _FAMILIAR))}
+        found |= {name: initial[name] for name in initial.keys() - ModelTensors(initial).learned()}
         if method.traits.inner_blocks and not adapter.facts.inner_blocks:  # these add nothing to the model yet
             found |= {name: tensor for name, tensor in initial.items() if needs_statistics(name)}
         if problem := _other_form(initial, found, moments):
@@ -209,7 +208,8 @@ def _lost_inner_blocks(adapter: Adapter, experiment: Experiment, method: Method)
 
 def _lost_folds(adapter: Adapter, experiment: Experiment) -> Iterator[str]:
     """A warning if a run with a plain split follows a cross-validated one."""
-    if CHOICES in adapter.tensors and not (_has_folds(adapter, experiment) or experiment.evaluate.all_images):
+    is_fair = _has_folds(adapter, experiment) or experiment.evaluate.all_images
+    if ModelTensors(adapter.tensors).has_folds and not is_fair:
         yield (
             f"run {adapter.facts.run} has learned from all its folds, so a fair test of this run needs new images "
             "(with logistic and use_all_labels, the earlier ones can be tested again)"

@@ -126,7 +126,7 @@ def adapter_file(
 ) -> tuple[AdapterFacts, bytes]:
     """A version as an adapter file, and the facts in it. group: that of its only model."""
     from quorate.workers.inference.adapter_file import flatten_groups, serialise  # noqa: PLC0415
-    from quorate.workers.linear.visitors import needs_statistics  # noqa: PLC0415
+    from quorate.workers.linear.model_tensors import ModelTensors  # noqa: PLC0415
     from quorate.workers.tensors import fingerprint  # noqa: PLC0415
 
     described, tensors = first(events, DescribedEvent), flatten_groups(version.tensors)
@@ -144,7 +144,7 @@ def adapter_file(
         groups=version.assignment,
         sha256=fingerprint(tensors),
         thresholds=tuple(c.threshold.probability for c in classes if c.threshold),
-        inner_blocks=bool(experiment["model"].get("inner_blocks")) and any(map(needs_statistics, tensors)),
+        inner_blocks=bool(experiment["model"].get("inner_blocks")) and ModelTensors(tensors).has_inner_blocks,
         doubt=ReportedDoubt(evaluations, version.number).for_model(),
     )
     return facts, serialise(facts, tensors)

@@ -3,6 +3,8 @@
 from collections.abc import Collection
 from pathlib import Path
 
+from quorate.orchestrator.engine.registration import CheckedDescriptions
+from quorate.orchestrator.experiment.fold_rules import against_folds
 from quorate.orchestrator.reports.html.pictures import Labelled, tested_images
 from quorate.orchestrator.reports.plain_text import _findings
 from quorate.orchestrator.storage import model_lookup
@@ -14,6 +16,8 @@ from quorate.schemas.messages import Task, _is_since
 from quorate.schemas.privacy import Enrolment
 from quorate.schemas.report import Report
 from quorate.schemas.splits import SplitRecord
+from quorate.workers.linear.model_tensors import ModelTensors
+from quorate.workers.tensors import Tensors
 
 
 def of_test_splits(
@@ -64,3 +68,13 @@ def check_enrolment(enrolment: Enrolment, experiment: Experiment, task: Task) ->
         raise ConfigError("this site is enrolled with another key holder", hint="check QUORATE_KEY_HOLDER")
     if missing := [slot.client for slot in task.clients if slot.client not in enrolment.tokens]:
         raise ConfigError(f"site.yaml has no token for {missing[0]}", hint=f"quorate key-holder enrol {missing[0]}")
+
+
+def against_all_labels(experiment: Experiment, found: CheckedDescriptions, classes: int) -> str:
+    """Why a run that begins must do without `use_all_labels`; empty if it need not."""
+    return against_folds(experiment, found.fitting, found.older, classes)
+
+
+def on_embedding(tensors: Tensors) -> Tensors:
+    """The tensors of the model that the same method has without `model.inner_blocks`, and without an outline."""
+    return ModelTensors(tensors).on_embedding()

@@ -11,8 +11,9 @@ from quorate.schemas.messages import ALL
 from quorate.workers.data._statistics import UnitParts
 from quorate.workers.linear import own_model
 from quorate.workers.linear.admm import VARIANCE_FLOOR
+from quorate.workers.linear.model_tensors import ModelTensors
 from quorate.workers.linear.own_model import fit_alone
-from quorate.workers.linear.visitors import on_embedding, visitors_model
+from quorate.workers.linear.visitors import visitors_model
 from quorate.workers.method import Client, Examples, added
 from quorate.workers.methods.logistic import Logistic
 from quorate.workers.tensors import generator
@@ -94,7 +95,7 @@ def test_twenty_rounds_reach_the_pooled_accuracy_also_with_owners_away_in_turn(i
 def test_visitors_get_the_model_of_a_run_without_inner_blocks():
     train, val, test = drawn(200, 2), drawn(200, 9), drawn(500, 3)
     both, narrow = federated(train, val, 5), federated(embedding(train), embedding(val), 5)
-    torch.testing.assert_close(on_embedding(both), narrow)
+    torch.testing.assert_close(ModelTensors(both).on_embedding(), narrow)
     visitors = visitors_model(Logistic(Logistic.Params()), setting(), ALL, both)
     assert accuracy(visitors(test.x), test) < accuracy(probabilities(both, test.x), test) - 0.15
 

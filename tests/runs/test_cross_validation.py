@@ -9,7 +9,7 @@ from PIL import Image
 
 import quorate
 from quorate.infra.formats.yaml_files import Document
-from quorate.orchestrator.engine.registration import CheckedDescriptions, against_all_labels
+from quorate.orchestrator.experiment.fold_rules import against_folds
 from quorate.orchestrator.experiment.loader import parse_experiment, plan
 from quorate.orchestrator.storage.model_lookup import Wanted, in_store
 from quorate.schemas.errors import ConfigError
@@ -211,7 +211,7 @@ def test_with_masks_an_empty_fold_at_one_site_makes_all_keep_their_split(tmp_pat
 @pytest.mark.parametrize(("classes", "is_too_large"), [(12, False), (13, True)])
 def test_masked_folds_of_many_classes_with_inner_blocks_are_too_large(classes, is_too_large):
     asked = experiment(model={"inner_blocks": True}, secure_aggregation=True, **ALL_LABELS)
-    obstacle = against_all_labels(asked, CheckedDescriptions(), classes)
+    obstacle = against_folds(asked, [], [], classes)
     assert ("more than 12 classes are too large" in obstacle) == is_too_large
 
 

@@ -45,7 +45,7 @@ def mean_auc(
     """
     wins, pairs = torch.zeros(2, *y.shape, dtype=torch.float64)
     folds = torch.zeros_like(units) if folds is None else folds
-    for fold in folds.unique():
+    for fold in set(folds.tolist()):
         wins[folds == fold], pairs[folds == fold] = ranked_pairs(odds[folds == fold], y[folds == fold])
     is_ranked = pairs.any(dim=0)
     if not is_ranked.any():

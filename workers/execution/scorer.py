@@ -13,7 +13,7 @@ from quorate.workers.execution.owner_scores import Scored, Turn, joined
 from quorate.workers.execution.resources import select
 from quorate.workers.inference._familiar import Distance, distance_of
 from quorate.workers.linear.folds import OUTSIDE_THE_OUTLINE, next_fold
-from quorate.workers.method import _FAMILIAR, Examples, Method
+from quorate.workers.method import Examples, Method
 from quorate.workers.setting import Setting
 from quorate.workers.tensors import Tensors
 from quorate.workers.training import logits_of, one_thread
@@ -76,5 +76,5 @@ class Scorer:
     @cached_property
     def _distance(self) -> Distance | None:
         """From the training images, if the model has their outline."""
-        outline = {name: t.cpu() for name, t in self.incoming.items() if name.startswith(_FAMILIAR)}
-        return distance_of(outline, (self.setting.dim, *self.setting.statistics))
+        distance = distance_of(self.incoming, (self.setting.dim, *self.setting.statistics))
+        return distance.cpu() if distance else None

@@ -18,7 +18,7 @@ from quorate.schemas.base import Choice
 from quorate.schemas.errors import CodecError, ConfigError
 from quorate.schemas.messages import ALL, VISITORS
 from quorate.schemas.validation_errors import error_text
-from quorate.workers.linear.visitors import on_embedding
+from quorate.workers.linear.model_tensors import ModelTensors
 from quorate.workers.tensors import Tensors, below, fingerprint, is_finite, metadata, pack, unpack
 
 LARGEST = 4 * 2**30
@@ -66,7 +66,7 @@ def of_group(adapter: Adapter, group: str | None) -> Adapter:
     Raises ConfigError if there is no such group, or if there are several and none is for visitors.
     """
     if group == VISITORS and adapter.facts.inner_blocks and not is_own(adapter.facts):
-        tensors = on_embedding(adapter.tensors)
+        tensors = ModelTensors(adapter.tensors).on_embedding()
         of_owners = {"inner_blocks": False, "thresholds": (), "doubt": None}
         changes = of_owners | {"sha256": fingerprint(tensors)}
         return Adapter(adapter.facts.model_copy(update=changes), tensors)

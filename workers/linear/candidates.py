@@ -1,7 +1,6 @@
 """The model of `logistic`: its candidates, and the head that is chosen among them."""
 
 from collections.abc import Sequence
-from typing import NamedTuple
 
 import torch
 from torch import nn
@@ -10,18 +9,10 @@ from torch.nn import functional
 from quorate.schemas.splits import FOLDS
 from quorate.workers.adapters.linear import LinearHead
 from quorate.workers.linear import admm
-from quorate.workers.linear.folds import CHOICES, left_out_name, next_fold
+from quorate.workers.linear.folds import CHOICES, next_fold
+from quorate.workers.linear.model_tensors import NONE, Chosen, ModelTensors
 from quorate.workers.method import INNER, SOLVER
-from quorate.workers.tensors import Tensors, below
-
-NONE = -1
-
-
-class Chosen(NamedTuple):
-    """The places of the best candidates in their grids. NONE for `inner` if the one on the embedding is better."""
-
-    embedding: int
-    inner: int
+from quorate.workers.tensors import Tensors
 
 
 class HeadWithCandidates(LinearHead):
@@ -66,31 +57,21 @@ class HeadWithStatistics(HeadWithCandidates):
         return super().forward(x[:, : self.weight.shape[1]]) + self.scale * more
 
 
-def candidates(solver: admm.Solver, model: Tensors) -> admm.Parts:
-    """Those of each part of a solver."""
-    return [model[SOLVER + name] for name in solver.names(admm.CANDIDATES)]
-
-
-def at_start(model: Tensors, folds: Sequence[int]) -> Tensors:
-    """Version 0 for a model without these folds. It differs only after an earlier run that was cross-validated."""
-    return model | {name: t for name, t in below(left_out_name(folds), model).items() if name in model}
-
-
-def starts(solver: admm.Solver, model: Tensors) -> admm.Parts:
+def starts(solver: admm.Solver, model: ModelTensors) -> admm.Parts:
     """Of each part, the heads of version 0 for all models of a solver: (K * M, D + 1), class by class."""
-    models = [model, *(at_start(model, (fold, next_fold(fold))) for fold in range(solver.models - 1))]
-    parts = zip(*(_start(solver, one) for one in models), strict=True)
+    models = [model.all, *(model.at_start((fold, next_fold(fold))) for fold in range(solver.models - 1))]
+    parts = zip(*(_start(solver, ModelTensors(one)) for one in models), strict=True)
     return [torch.stack(heads, dim=1).flatten(0, 1) for heads in parts]
 
 
-def _start(solver: admm.Solver, model: Tensors) -> admm.Parts:
+def _start(solver: admm.Solver, model: ModelTensors) -> admm.Parts:
     """A head (K, D + 1) for each part of the solver. The mean of their logits is that of the model."""
-    scale, head = model["solver.logit_scale"], torch.cat([model["weight"], model["bias"][:, None]], dim=1)
     if not solver.prefix:
-        return [scale * head]
-    heads = [functional.pad(weight, (0, 1)) for weight in torch.split(model[INNER + "weight"], list(solver.widths), 1)]
-    heads[0] = heads[0] + head + functional.pad(model[INNER + "bias"][:, None], (solver.widths[0], 0))
-    return [len(heads) * scale * part for part in heads]
+        return [model.logit_scale * model.head]
+    weight, bias = model.all[INNER + "weight"], model.all[INNER + "bias"]
+    heads = [functional.pad(part, (0, 1)) for part in torch.split(weight, list(solver.widths), dim=1)]
+    heads[0] = heads[0] + model.head + functional.pad(bias[:, None], (solver.widths[0], 0))
+    return [len(heads) * model.logit_scale * part for part in heads]
 
 
 def choices(solvers: Sequence[admm.Solver], sums: Tensors) -> list[Chosen]:
@@ -106,7 +87,7 @@ def choices(solvers: Sequence[admm.Solver], sums: Tensors) -> list[Chosen]:
 
 def with_head(solvers: Sequence[admm.Solver], model: Tensors, chosen: Chosen, models: Sequence[int]) -> Tensors:
     """The model whose head is the mean of the chosen candidates of some models (see `folds`)."""
-    (head,) = _mean_heads(solvers[0], model, chosen.embedding, models)
+    (head,) = _mean_heads(solvers[0], ModelTensors(model), chosen.embedding, models)
     penalty, prior = solvers[0].grid[chosen.embedding]
     model = model | {
         "weight": head[:, :-1].contiguous(),
@@ -121,7 +102,7 @@ def _addition(solver: admm.Solver, model: Tensors, place: int, models: Sequence[
     names = (INNER + "weight", INNER + "bias", f"{SOLVER}{INNER}chosen")
     if place == NONE:
         return {name: torch.zeros_like(model[name]) for name in names}
-    heads = _mean_heads(solver, model, place, models)
+    heads = _mean_heads(solver, ModelTensors(model), place, models)
     weight = torch.cat([head[:, :-1] for head in heads], dim=1)
     weight[:, : solver.widths[0]] -= model["weight"]
     bias = torch.stack([head[:, -1] for head in heads]).sum(dim=0) - model["bias"]
@@ -129,8 +110,8 @@ def _addition(solver: admm.Solver, model: Tensors, place: int, models: Sequence[
     return dict(zip(names, (weight, bias, torch.tensor([penalty.plain, prior])), strict=True))
 
 
-def _mean_heads(solver: admm.Solver, model: Tensors, place: int, models: Sequence[int]) -> admm.Parts:
+def _mean_heads(solver: admm.Solver, model: ModelTensors, place: int, models: Sequence[int]) -> admm.Parts:
     """Each part's share (K, D + 1) in the head, as a mean over the models."""
     places = [number * len(solver.grid) + place for number in models]
-    scale = len(solver.widths) * model[SOLVER + "logit_scale"]
-    return [part[:, places].mean(dim=1) / scale for part in candidates(solver, model)]
+    scale = len(solver.widths) * model.logit_scale
+    return [part[:, places].mean(dim=1) / scale for part in model.candidates(solver)]

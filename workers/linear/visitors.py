@@ -5,19 +5,10 @@ from dataclasses import replace
 import torch
 from torch import nn
 
-from quorate.workers.method import _FAMILIAR, INNER, SOLVER, Method
+from quorate.workers.linear.model_tensors import ModelTensors
+from quorate.workers.method import Method
 from quorate.workers.setting import Setting
 from quorate.workers.tensors import Tensors
-
-
-def needs_statistics(name: str) -> bool:
-    """Whether the tensor with this name is only for features with the statistics of inner blocks."""
-    return name.removeprefix(SOLVER).startswith(INNER)
-
-
-def on_embedding(tensors: Tensors) -> Tensors:
-    """The tensors of the model that the same method has without `model.inner_blocks`, and without an outline."""
-    return {name: t for name, t in tensors.items() if not (needs_statistics(name) or name.startswith(_FAMILIAR))}
 
 
 class OnEmbedding(nn.Module):
@@ -35,4 +26,5 @@ class OnEmbedding(nn.Module):
 
 def visitors_model(method: Method, setting: Setting, group: str, tensors: Tensors) -> nn.Module:
     """The model for visitors, as one that takes the features of the run."""
-    return OnEmbedding(method.restore(replace(setting, statistics=()), group, on_embedding(tensors)), setting.dim)
+    of_visitors = ModelTensors(tensors).on_embedding()
+    return OnEmbedding(method.restore(replace(setting, statistics=()), group, of_visitors), setting.dim)

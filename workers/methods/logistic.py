@@ -22,7 +22,7 @@ from torch.nn import functional
 from quorate.schemas.base import Frozen
 from quorate.schemas.messages import ALL
 from quorate.workers.inference._familiar import first_outline, outline
-from quorate.workers.linear import admm, class_means, sketch, stand_ins
+from quorate.workers.linear import admm, class_means, moments, stand_ins
 from quorate.workers.linear.admm import (  # noqa: F401  earlier releases had them all here
     BIAS_PENALTY,
     CHUNK,
@@ -36,38 +36,15 @@ from quorate.workers.linear.admm import (  # noqa: F401  earlier releases had th
     Penalty,
     proximal_logits,
 )
-from quorate.workers.linear.candidates import (
-    NONE,
-    Chosen,
-    HeadWithCandidates,
-    HeadWithStatistics,
-    at_start,
-    candidates,
-    choices,
-    starts,
-    with_head,
-)
-from quorate.workers.linear.folds import (
-    CHOICES,
-    LEFT_OUT,
-    MODELS,
-    NO_FOLD,
-    OUTSIDE_THE_OUTLINE,
-    VALIDATION,
-    models_without,
-)
-from quorate.workers.method import _FAMILIAR, INNER, SOLVER, Client, Examples, Method, State, Traits, Update, added
-from quorate.workers.methods._moments import symmetric
+from quorate.workers.linear.candidates import HeadWithCandidates, HeadWithStatistics, choices, starts, with_head
+from quorate.workers.linear.folds import CHOICES, MODELS, NO_FOLD, VALIDATION, models_without
+from quorate.workers.linear.model_tensors import CLASS_WEIGHTS, NONE, Chosen, ModelTensors
+from quorate.workers.linear.moments import COUNTS, GRAM, SKETCH  # noqa: F401  earlier releases had SKETCH here
+from quorate.workers.method import INNER, SOLVER, Client, Examples, Method, State, Traits, Update, added
 from quorate.workers.setting import Setting
 from quorate.workers.tensors import Tensors
 from quorate.workers.training import accuracy
 
-GRAM, COUNTS = "gram", "counts"
-"""The sums that are sent once: the upper triangle of the embedding's Z^T Z, and the images per class."""
-_INNER_GRAM = INNER + GRAM
-"""Also sent once: such a triangle for each vector of statistics."""
-SKETCH, _INNER_SKETCH = "sketch", INNER + "sketch"
-"""With cross-validation, also sent once: the sketches of the images that the outline may see."""
 START = "start"
 """The server tensor of each part with its head of version 0, which is the prior."""
 MARKS = "marks"
@@ -121,7 +98,7 @@ class Logistic(Method):
     )
     traits = Traits(
         lossy=False, discounted=False, aggregates=False, incremental=True, inner_blocks=True, cross_validates=True,
-        once=(GRAM, COUNTS, _INNER_GRAM, SKETCH, _INNER_SKETCH), fast_server_lr=3.0,
+        once=moments.NAMES, fast_server_lr=3.0,
     )  # fmt: skip
     per_unit = "clipped_logistic"
     _has_outline = True
@@ -174,93 +151,85 @@ class Logistic(Method):
 
     def restore(self, setting: Setting, group: str, tensors: Tensors) -> nn.Module:
         """The head, which does not need the outline."""
-        setting = replace(setting, experiment=setting.experiment.with_all_labels(CHOICES in tensors))
-        own = {name: t for name, t in tensors.items() if not name.startswith((_FAMILIAR, LEFT_OUT))}
-        return super().restore(setting, group, own)
+        model = ModelTensors(tensors)
+        setting = replace(setting, experiment=setting.experiment.with_all_labels(model.has_folds))
+        return super().restore(setting, group, model.of_module())
 
     def without(self, model: Tensors, folds: Sequence[int], *, tuned: bool = True) -> Tensors:
         """The mean of the models that leave out these folds. Untuned, it is made of their first candidates."""
-        chosen = Chosen(*map(int, model[CHOICES][folds[0]].tolist()))
-        if chosen.embedding == NONE:
-            return at_start(model, folds)
-        return with_head(self._solvers_of(model), model, chosen if tuned else Chosen(0, 0), models_without(folds))
+        view = ModelTensors(model)
+        if (chosen := view.chosen(folds[0])).embedding == NONE:
+            return view.at_start(folds)
+        return with_head(self._solvers_of(view), model, chosen if tuned else Chosen(0, 0), models_without(folds))
 
     def form(self, model: Tensors) -> Tensors:
         """The sums."""
-        classes, widths = len(model["weight"]), _widths(model)
-        shapes = _shapes_by_part(GRAM, [((width + 1) * (width + 2) // 2,) for width in widths]) | {COUNTS: (classes,)}
-        if CHOICES in model:
-            shapes |= _shapes_by_part(SKETCH, [(width + 1, len(sketch.columns(width))) for width in widths])
-        for solver in self._solvers_of(model):
-            shapes |= dict(zip(solver.names(PRODUCTS), solver.shapes(classes), strict=True))
+        view = ModelTensors(model)
+        shapes = moments.shapes(view)
+        for solver in self._solvers_of(view):
+            shapes |= dict(zip(solver.names(PRODUCTS), solver.shapes(len(view.class_weights)), strict=True))
             shapes[solver.scores] = (solver.count,)
         return {name: torch.empty(shape, device="meta") for name, shape in shapes.items()}
 
     def train(self, client: Client) -> Update:
         """Move the targets one step, score the candidates, and send how the client's sums have changed."""
-        model, weights = client.incoming, client.incoming["solver.class_weights"]
+        model = ModelTensors(client.incoming)
+        weights = model.class_weights
         places, examples = _recognised(client.private.get(MARKS), client.train)
         private = dict(client.private) or _first_private(client)
         folds = private[FOLD_OF].long() if FOLD_OF in private else None
-        sent = {} if client.private else _moments(examples, len(weights), _widths(model), folds)
+        sent = {} if client.private else moments.of_images(examples, model, folds)
         for solver in self._solvers_of(model):
-            heads = candidates(solver, model) if client.base else solver.first_heads(starts(solver, model))
+            heads = model.candidates(solver) if client.base else solver.first_heads(starts(solver, model))
             products, targets = solver.advance(heads, examples, places, weights, client.private, folds=folds)
             before = private.get(solver.scores, weights.new_zeros(solver.count))
             scores = _scores(solver, heads, client, examples, None if folds is None else folds[places])
             scores = scores if client.base else before
             sent |= products | {solver.scores: scores - before}
             private |= targets | {solver.scores: scores}
-        validation = accuracy(self.restore(client.setting, client.group, model), client.val)
+        validation = accuracy(self.restore(client.setting, client.group, model.all), client.val)
         metrics = {"validation": validation} if len(client.val) else {}
         return Update(tensors=sent, weight=float(len(client.train)), metrics=metrics, private=private)
 
     def implausible(self, update: Tensors, model: Tensors) -> str:
-        """No moment exceeds the number of images, which is the last element of Z^T Z."""
+        """No sum is huge, and no moment exceeds the number of images."""
         if any(t.abs().max() > MAX_SUM for t in update.values()):
             return f"a sum is above {MAX_SUM:g}"
-        if GRAM not in update:
-            return ""
-        images, counts = float(update[GRAM][-1]), update[COUNTS].double()
-        largest = max(float(t.abs().max()) for name, t in update.items() if name.endswith((GRAM, SKETCH)))
-        if images < 1 or largest > 1.001 * images or counts.min() < 0 or counts.sum() > 1.001 * images:
-            return f"these moments are impossible for {images:g} images"
-        return ""
+        return moments.implausible(update)
 
     def merge(self, state: State, folded: Mapping[str, Tensors], server_lr: float) -> State:
         """Add the changes to the sums, fit each candidate to its targets, and choose the best.
 
         server_lr lengthens ADMM's steps, and leaves its fixed point alone. It reaches the clients in the class weights.
         """
-        model, widths = dict(state.tensors[ALL]), _widths(state.tensors[ALL])
-        solvers = self._solvers_of(model)
-        is_first = START not in state.server
-        sums = added(state.server | (_priors(solvers, model) if is_first else {}), folded[ALL])
-        grams, priors = _grams(sums, widths), [[sums[name] for name in solver.names(START)] for solver in solvers]
+        old, model = ModelTensors(state.tensors[ALL]), ModelTensors(state.tensors[ALL]).without_left_out()
+        solvers, is_first = self._solvers_of(old), START not in state.server
+        sums = added(state.server | (_priors(solvers, old) if is_first else {}), folded[ALL])
+        grams, priors = moments.grams(sums, old.widths), [[sums[name] for name in s.names(START)] for s in solvers]
         counts = sums[COUNTS].round()
-        if any(name.startswith(_FAMILIAR) for name in model) and (is_first or not sums[GRAM].equal(state.server[GRAM])):
-            model |= outline(_outlined(grams, sums))
-        sums = stand_ins.drawn(sums, counts, grams, [[head[:: _models(model)] for head in parts] for parts in priors])
+        if old.has_outline and (is_first or not sums[GRAM].equal(state.server[GRAM])):
+            model |= outline(moments.outlined(grams, sums))
+        sums = stand_ins.drawn(sums, counts, grams, [[head[:: old.models] for head in parts] for parts in priors])
         for solver in solvers:
-            heads = solver.first_heads(starts(solver, model)) if is_first else candidates(solver, model)
-            sums = stand_ins.advanced(sums, counts, solver, heads, model["solver.class_weights"])
+            heads = solver.first_heads(starts(solver, old)) if is_first else old.candidates(solver)
+            sums = stand_ins.advanced(sums, counts, solver, heads, old.class_weights)
         totals, grams = stand_ins.included(sums, grams)
         for solver, start in zip(solvers, priors, strict=True):
             fitted = solver.fit(grams, totals, start, server_lr)
             totals = stand_ins.cautious(totals, solver)
             model |= {SOLVER + name: t for name, t in zip(solver.names(admm.CANDIDATES), fitted, strict=True)}
         delivered, *of_folds = choices(solvers, totals)
-        model = {n: t for n, t in with_head(solvers, model, delivered, [0]).items() if not n.startswith(LEFT_OUT)}
+        model = with_head(solvers, model, delivered, [0])
         if of_folds:
             model[CHOICES] = torch.tensor(of_folds, dtype=torch.float32)
         weights = _balanced(stand_ins.counted(sums, counts)) if self.params.class_weight else torch.ones(len(counts))
-        return replace(state, tensors={ALL: model | {"solver.class_weights": server_lr * weights}}, server=sums)
+        return replace(state, tensors={ALL: model | {CLASS_WEIGHTS: server_lr * weights}}, server=sums)
 
     def model_change(self, before: State, after: State) -> float:
         """How far the average candidate has turned, in the solver where that is most. No score has a part in it."""
-        old, new = before.tensors[ALL], after.tensors[ALL]
-        grams = _grams(after.server, _widths(new))
-        angles = (admm.turned(candidates(s, old), candidates(s, new), grams) for s in self._solvers_of(new))
+        old, new = ModelTensors(before.tensors[ALL]), ModelTensors(after.tensors[ALL])
+        grams = moments.grams(after.server, new.widths)
+        angles = (admm.turned(old.candidates(s), new.candidates(s), grams) for s in self._solvers_of(new))
         return max(float(of_solver.mean()) for of_solver in angles)
 
     def memory_of(self, earlier: State | None, places: Sequence[int], classes: int) -> Tensors:
@@ -270,12 +239,13 @@ class Logistic(Method):
         """
         server = earlier.server if earlier else {}
         if earlier and GRAM in server:
-            server = stand_ins.memory(server, server[COUNTS].round(), _means(earlier.tensors[ALL], server))
+            means = _means(ModelTensors(earlier.tensors[ALL]), server)
+            server = stand_ins.memory(server, server[COUNTS].round(), means)
         known = {name: server[name] for name in (stand_ins.EARLIER_COUNTS, stand_ins.EARLIER_MEANS) if name in server}
         return stand_ins.placed(known or {stand_ins.EARLIER_COUNTS: torch.ones(len(places))}, places, classes)
 
-    def _solvers_of(self, model: Tensors) -> list[admm.Solver]:
-        return self._solvers(_widths(model), _models(model))
+    def _solvers_of(self, model: ModelTensors) -> list[admm.Solver]:
+        return self._solvers(model.widths, model.models)
 
     def _solvers(self, widths: tuple[int, ...], models: int = 1) -> list[admm.Solver]:
         """The one on the embedding, and one on all parts of the feature if there are several."""
@@ -286,41 +256,17 @@ class Logistic(Method):
         return solvers
 
 
-def _models(model: Tensors) -> int:
-    return MODELS if CHOICES in model else 1
-
-
-def _widths(model: Tensors) -> tuple[int, ...]:
-    """Of the embedding, and of each vector of statistics."""
-    parts = [name for name in model if name.startswith(SOLVER + INNER) and name.endswith(admm.CANDIDATES)]
-    statistics = (model[f"{SOLVER}{INNER}{part}.{admm.CANDIDATES}"].shape[2] - 1 for part in range(1, len(parts)))
-    return (model["weight"].shape[1], *statistics)
-
-
-def _grams(sums: Tensors, widths: tuple[int, ...]) -> admm.Parts:
-    """Z^T Z of each part."""
-    triangles = (sums[GRAM], *sums.get(_INNER_GRAM, ()))
-    return [symmetric(triangle, width + 1) for triangle, width in zip(triangles, widths, strict=True)]
-
-
-def _outlined(grams: admm.Parts, sums: Tensors) -> admm.Parts:
-    """The moments of the images that the outline may see."""
-    if SKETCH not in sums:
-        return grams
-    return [sketch.estimated_gram(part) for part in (sums[SKETCH], *sums.get(_INNER_SKETCH, ()))]
-
-
-def _means(model: Tensors, sums: Tensors) -> torch.Tensor:
+def _means(model: ModelTensors, sums: Tensors) -> torch.Tensor:
     """An estimate of each class's mean feature (K, sum of the widths), from the best candidates of a run."""
-    grams, heads = _grams(sums, _widths(model)), [torch.cat([model["weight"], model["bias"][:, None]], dim=1)]
+    grams, heads = moments.grams(sums, model.widths), [model.head]
     for part in range(1, len(grams)):
-        best = int(sums[INNER + SCORES].view(_models(model), -1)[0].argmin())
-        heads.append(model[f"{SOLVER}{INNER}{part}.{admm.CANDIDATES}"][:, best])
+        best = int(sums[INNER + SCORES].view(model.models, -1)[0].argmin())
+        heads.append(model.all[f"{SOLVER}{INNER}{part}.{admm.CANDIDATES}"][:, best])
     counts = sums[COUNTS].round()
     return torch.cat([class_means.from_own_images(*pair, counts) for pair in zip(heads, grams, strict=True)], dim=1)
 
 
-def _priors(solvers: list[admm.Solver], model: Tensors) -> Tensors:
+def _priors(solvers: list[admm.Solver], model: ModelTensors) -> Tensors:
     """The server's tensors before the first sum."""
     return {
         name: head.double()
@@ -338,7 +284,7 @@ def _balanced(counts: torch.Tensor) -> torch.Tensor:
 def _first_private(client: Client) -> Tensors:
     """What a client keeps of its images. At a site that keeps its split, none is in a fold."""
     marks = {MARKS: _marks(client.train)}
-    if CHOICES not in client.incoming:
+    if not ModelTensors(client.incoming).has_folds:
         return marks
     folds = torch.full_like(client.train.y, NO_FOLD) if client.folds is None else client.folds
     return marks | {FOLD_OF: folds.float()}
@@ -348,33 +294,11 @@ def _scores(
     solver: admm.Solver, heads: admm.Parts, client: Client, train: Examples, folds: torch.Tensor | None
 ) -> torch.Tensor:
     """Of the candidates, on the validation images and on the folds that they leave out."""
-    weights = client.incoming["solver.class_weights"]
+    weights = ModelTensors(client.incoming).class_weights
     if folds is None:
         return solver.brier_scores(heads, client.val, weights)
     on_val = solver.brier_scores(heads, client.val, weights, torch.full_like(client.val.y, VALIDATION))
     return on_val + solver.brier_scores(heads, train, weights, folds)
-
-
-def _moments(examples: Examples, classes: int, widths: tuple[int, ...], folds: torch.Tensor | None = None) -> Tensors:
-    counts = functional.one_hot(examples.y, classes).sum(dim=0).float()
-    moments = _by_part(GRAM, admm.second_moments(examples, widths)) | {COUNTS: counts}
-    if folds is None:
-        return moments
-    is_outlined = ~torch.isin(folds, folds.new_tensor(OUTSIDE_THE_OUTLINE))
-    outlined = Examples(examples.x[is_outlined], examples.y[is_outlined])
-    return moments | _by_part(SKETCH, sketch.sketches(outlined, widths))
-
-
-def _by_part(name: str, parts: admm.Parts) -> Tensors:
-    """The tensor of the embedding, and those of the statistics as one."""
-    first, *others = parts
-    return {name: first, INNER + name: torch.stack(others)} if others else {name: first}
-
-
-def _shapes_by_part(name: str, parts: Sequence[tuple[int, ...]]) -> dict[str, tuple[int, ...]]:
-    """The shapes of `_by_part`. To stack meta tensors, torch would spend seconds on importing its compiler."""
-    first, *others = parts
-    return {name: first, INNER + name: (len(others), *others[0])} if others else {name: first}
 
 
 def _marks(examples: Examples) -> torch.Tensor:
