@@ -70,6 +70,7 @@ def check_experiment(plan: Plan, environment: Settings, findings: Findings) -> N
             classes, paths = starting_model.classes_of(experiment, owners.classes), images.paths
             shown = owners.for_display(experiment.data)
             _check_images(shown, findings, status, decoded=experiment.data.params.get("on_unreadable") == "skip")
+            findings.summary += _unknown_labels(images)
             findings.problems += preflight.data_problems(experiment, owners)
             for name in sorted(plan.method.named - {*owners.clients, *owners.held_out}):
                 message = f"the method's parameters name the owner {name}, which nobody has"
@@ -101,6 +102,7 @@ def check_site(site: SiteData, environment: Settings, findings: Findings) -> Non
         owners = owners_of(images, site.data, seed=0, site="site")
         findings.warnings += data_warnings(images, owners)
         _check_images(owners, findings, status, decoded=site.data.params.get("on_unreadable") == "skip")
+        findings.summary += _unknown_labels(images)
         findings.warnings += name_warnings(owners.classes)
         _check_shapes(images.paths, None, findings)
         findings.facts += _what_leaves(site, owners)
@@ -174,6 +176,11 @@ def _data_summary(owners: Owners) -> Iterator[str]:
         if some and len(owners.clients) + len(owners.held_out) > 1:
             sizes = [f"{name} ({counted(len(owner.images), 'image')})" for name, owner in some.items()]
             yield f"{heading}: {listed(sizes, _MOST_NAMED - 1)}."
+
+
+def _unknown_labels(images: Images) -> list[str]:
+    kinds = ("unknown labels", "unknown by label")
+    return [f"{text[0].upper()}{text[1:]}." for text in (str(own) for own in images.findings if own.kind in kinds)]
 
 
 def _counts(owner: Owner, *, held_out: bool) -> str:

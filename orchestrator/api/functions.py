@@ -51,6 +51,7 @@ def init(
     encoding: str | None = None,
     rename: Mapping[str, str] | None = None,
     roles: Mapping[str, str | Sequence[str] | None] | None = None,
+    unknown: str | Mapping[str, str] | None = None,
     method: str | None = None,
     backbone: str | None = None,
     html: str | Path | None = None,
@@ -64,6 +65,7 @@ def init(
     rename: other names for classes, such as `{"cats": "cat"}`.
     roles: the [fields](../data.md#choose-the-roles) of `class`, `owner`, `group` and `split`, such as
     `{"class": "folder2", "group": "name:1", "owner": None}`. html: a file for the page with the pictures.
+    unknown: what [unknown labels](../tables.md#a-column-for-each-label) mean: "absent", or `{"uncertain": "present"}`.
     method: such as "fedclip". backbone: "OWNER/NAME" on the Hugging Face hub, or "small" for icons.
     verbose: print on stderr what was found and left out. fields: list them too. Raises DataError, ConfigError.
     """
@@ -73,7 +75,7 @@ def init(
     from quorate.orchestrator.discovery.show.new_experiment import Training  # noqa: PLC0415
 
     source = Path(os.path.expanduser(images)).absolute()
-    choices = Choices.checked(layout, exclude, columns or {}, root, encoding, classes=rename, roles=roles)
+    choices = Choices.checked(layout, exclude, columns, root, encoding, classes=rename, roles=roles, unknown=unknown)
     proposal = propose_with_page(source, choices, Path(html).expanduser() if html else None, Training(method, backbone))
     if verbose:
         print(*proposal.lines(fields=fields), sep="\n", file=sys.stderr)
@@ -212,20 +214,21 @@ def evaluate(
     encoding: str | None = None,
     rename: Mapping[str, str] | None = None,
     roles: Mapping[str, str | Sequence[str] | None] | None = None,
+    unknown: str | Mapping[str, str] | None = None,
 ) -> "Evaluation":
     """Score a model on all images of a folder, a table, an experiment or a site.yaml, as `quorate evaluate` does.
 
     model: a run, an export or an adapter file; or a result of `load`, which chooses a variant, an owner or a version.
     by: columns to split the scores by: those of the table, `owner`, or DICOM tags.
     against: a second model, to test the difference on the same images. html: a file for the page.
-    layout, exclude, columns, root, encoding, rename, roles: as in `init`. Raises ConfigError, DataError.
+    layout, exclude, columns, root, encoding, rename, roles, unknown: as in `init`. Raises ConfigError, DataError.
     """
     logs.set_up_library()
     from quorate.orchestrator.discovery.reading import Choices  # noqa: PLC0415
     from quorate.orchestrator.use.scoring import evaluation  # noqa: PLC0415
     from quorate.workers.standard_settings import standard_settings  # noqa: PLC0415
 
-    choices = Choices.checked(layout, exclude, columns or {}, root, encoding, classes=rename, roles=roles)
+    choices = Choices.checked(layout, exclude, columns, root, encoding, classes=rename, roles=roles, unknown=unknown)
     site = model._wanted.site if isinstance(model, Result) else None
     with standard_settings(), ExitStack() as stack:
         models = [_opened(named, stack) for named in (model, against) if named is not None]
@@ -248,12 +251,13 @@ def adapt(
     encoding: str | None = None,
     rename: Mapping[str, str] | None = None,
     roles: Mapping[str, str | Sequence[str] | None] | None = None,
+    unknown: str | Mapping[str, str] | None = None,
     verbose: bool = True,
 ) -> Result:
     """Adapt a model to a few labelled images, as `quorate adapt` does. Returns the new model, which is an export.
 
     model, images: as in `evaluate`. to: the new folder.
-    layout, exclude, columns, root, encoding, rename, roles: as in `init`.
+    layout, exclude, columns, root, encoding, rename, roles, unknown: as in `init`.
     verbose: whether to print on stderr how the result compares; `Result.adaptation` has the same figures.
     Raises ConfigError, DataError.
     """
@@ -262,7 +266,7 @@ def adapt(
     from quorate.orchestrator.discovery.reading import Choices  # noqa: PLC0415
     from quorate.workers.standard_settings import standard_settings  # noqa: PLC0415
 
-    choices = Choices.checked(layout, exclude, columns or {}, root, encoding, classes=rename, roles=roles)
+    choices = Choices.checked(layout, exclude, columns, root, encoding, classes=rename, roles=roles, unknown=unknown)
     folder = Path(to).expanduser()
     adapting.check_target(folder)
     with standard_settings(), ExitStack() as stack:

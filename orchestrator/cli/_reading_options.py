@@ -18,6 +18,12 @@ READING = together(
     click.option("--root", type=FILE, metavar="FOLDER", help="Where the images of a table are."),
     click.option("--encoding", metavar="NAME", help="Of a table that is not UTF-8: cp1252."),
     click.option("--rename", "renames", multiple=True, metavar="OLD=NEW", help="Another name for a class: cats=cat."),
+    click.option(
+        "--unknown",
+        multiple=True,
+        metavar="[KIND=]MEANING",
+        help="Count unknown labels as absent or present: all, or those that are empty, uncertain (-1) or no_column.",
+    ),
 )
 
 
@@ -27,7 +33,16 @@ def take_choices(options: dict[str, Any]) -> "Choices":
 
     layout, exclude, columns, root, encoding = map(options.pop, ("layout", "exclude", "columns", "root", "encoding"))
     classes, roles = dict(map(_rename, options.pop("renames"))), _roles(options.pop("roles"))
-    return Choices.checked(layout, exclude, dict(map(_column, columns)), root, encoding, classes=classes, roles=roles)
+    titles, meanings = dict(map(_column, columns)), _meanings(options.pop("unknown"))
+    return Choices.checked(layout, exclude, titles, root, encoding, classes=classes, roles=roles, unknown=meanings)
+
+
+def _meanings(texts: tuple[str, ...]) -> dict[str, str]:
+    """The meaning of each kind of unknown label. One for a single kind wins over one for all."""
+    from quorate.workers.data.reading.unknown_labels import KINDS  # noqa: PLC0415
+
+    for_all: dict[str, str] = {kind: text for text in texts if "=" not in text for kind in KINDS}
+    return for_all | dict(text.split("=", 1) for text in texts if "=" in text)
 
 
 def _roles(texts: tuple[str, ...]) -> dict[str, list[str]]:

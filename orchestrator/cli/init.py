@@ -70,6 +70,7 @@ def init(  # noqa: PLR0917
     choose: bool = False,
     fields: bool = False,
     method: str | None = None,
+    unknown: tuple[str, ...] = (),
 ) -> None:
     """Write an experiment for IMAGES: a folder in any layout, or a table of labels.
 
@@ -78,7 +79,9 @@ def init(  # noqa: PLR0917
 
     In the folder of a coordinator, leave out IMAGES: joint.yaml is then written for the sites that have joined.
     """
-    if images is None and any((site, layout, exclude, columns, root, encoding, renames, roles, choose, fields)):
+    options = {"layout": layout, "exclude": exclude, "columns": columns, "root": root, "encoding": encoding}
+    options |= {"renames": renames, "roles": roles, "unknown": unknown}
+    if images is None and any((site, choose, fields, *options.values())):
         raise ConfigError("IMAGES is missing", hint="name a folder of images, or a table of labels")
     if site and (method or backbone):
         raise ConfigError("the coordinator chooses the method and the backbone", hint="leave them out with --site")
@@ -87,8 +90,7 @@ def init(  # noqa: PLR0917
     print_starting(None)
     if images is None:
         return _for_sites(to or Path("joint.yaml"), backbone, method, force=force)
-    options = {"layout": layout, "exclude": exclude, "columns": columns, "root": root, "encoding": encoding}
-    choices = take_choices(options | {"renames": renames, "roles": roles})
+    choices = take_choices(options)
     return _for_images(images, to, choices, method, backbone, force=force, site=site, choose=choose, fields=fields)
 
 

@@ -8,6 +8,7 @@ from typing import Self, TypeVar
 
 from quorate.orchestrator.discovery.reading import Choices, Reading
 from quorate.schemas.errors import DataError
+from quorate.workers.data.reading.unknown_labels import short_form
 
 C = TypeVar("C", bound=Choices)
 
@@ -37,6 +38,7 @@ class Option(Choices):
             encoding=self.encoding or choices.encoding,
             exclude=(*choices.exclude, *self.exclude),
             roles={**choices.roles, **self.roles},
+            unknown_labels={**choices.unknown_labels, **self.unknown_labels},
         )
 
     def __str__(self) -> str:
@@ -48,6 +50,9 @@ class Option(Choices):
         roles = (f"{role}={name}" for role, names in self.roles.items() for name in names or [""])
         words += [word for text in roles for word in ("--role", text)]
         words += ["--encoding", self.encoding] if self.encoding else []
+        meanings = short_form(self.unknown_labels)
+        texts = [meanings] if isinstance(meanings, str) else [f"{kind}={own}" for kind, own in meanings.items()]
+        words += [word for text in texts for word in ("--unknown", text)]
         return shlex.join(words)
 
 

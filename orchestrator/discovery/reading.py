@@ -16,6 +16,7 @@ from quorate.workers.data.reading.layouts import check_layout
 from quorate.workers.data.reading.old_keys import COLUMNS, TARGETS
 from quorate.workers.data.reading.path_patterns import Exclusions, placeholders_in
 from quorate.workers.data.reading.recipe import SELECTIONS, Recipe
+from quorate.workers.data.reading.unknown_labels import Meanings, parse_meanings
 from quorate.workers.data.train_test_split import PARTS
 
 COLUMN_OF = {"class": "label", "owner": "client", "group": "group", "split": "split", "domain": "domain"}
@@ -85,6 +86,7 @@ class Choices:
     encoding: str | None = None
     classes: Mapping[str, str] = field(default_factory=dict)
     roles: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
+    unknown_labels: Meanings = field(default_factory=dict)
 
     @property
     def names_classes(self) -> bool:
@@ -102,26 +104,30 @@ class Choices:
         cls,
         layout: str | Sequence[str],
         exclude: str | Sequence[str],
-        columns: Mapping[str, str | int | None],
+        columns: Mapping[str, str | int | None] | None,
         root: str | Path | None,
         encoding: str | None,
         *,
         classes: Mapping[str, str] | None = None,
         roles: RoleNames | None = None,
+        unknown: str | Mapping[str, str] | None = None,
     ) -> Self:
         """The choices as users give them. Raises ConfigError."""
         layout, exclude = ((texts,) if isinstance(texts, str) else tuple(texts) for texts in (layout, exclude))
-        if unknown := sorted(columns.keys() - set(COLUMNS)):
-            raise ConfigError(f"no column has the role {unknown[0]!r}", hint=suggestion(unknown[0], COLUMNS))
+        columns = columns or {}
+        if wrong := sorted(columns.keys() - set(COLUMNS)):
+            raise ConfigError(f"no column has the role {wrong[0]!r}", hint=suggestion(wrong[0], COLUMNS))
         try:
             check_layout(layout)
             Exclusions(exclude)
             encoding = encoding and text_encoding(encoding)
+            meanings = parse_meanings(unknown)
         except ValueError as e:
             raise ConfigError(str(e)) from None
         names = {role: None if name is None else str(name) for role, name in columns.items()}
         folder = Path(os.path.abspath(os.path.expanduser(root))) if root else None
-        return cls(layout, exclude, names, folder, encoding, dict(classes or {}), _checked_roles(roles or {}, names))
+        fields = _checked_roles(roles or {}, names)
+        return cls(layout, exclude, names, folder, encoding, dict(classes or {}), fields, meanings)
 
 
 def _checked_roles(roles: RoleNames, columns: Mapping[str, str | None]) -> dict[str, tuple[str, ...]]:

@@ -67,7 +67,7 @@ def test_a_label_is_read_before_a_caption_unless_the_caption_is_named(read):
         ("path,labels\na,\n", {}, "no image has a label"),
         ("path,labels\na,Cat\nb,cat\n", {}, "differ in"),
         ("path,labels\na,dog\nb,cat|do", {}, "the file ends in 'do'"),
-        ("path,cat\na,-1\n", {"label_columns": ["cat"]}, "row 2: cat is '-1'"),
+        ("path,cat\na,2\n", {"label_columns": ["cat"]}, "row 2: cat is '2'"),
         ("path,cat\na,1\n", {"label_columns": ["cats"]}, "no column 'cats'"),
         ("path,label\na,cat\n", {"columns": {"caption": "text"}}, "no column 'text'"),
         ("path,caption\na,\n", {}, "row 2: no caption"),

@@ -235,7 +235,7 @@ def test_all_tables_of_a_split_decide_on_the_classes_and_on_several_labels(optio
     table("data/train/_classes.csv", "filename,ant,cat,dog", "a{i}.png,1,1,0", "b{i}.png,0,0,1")
     result = _with(options)
     assert (result.images.class_counts().tolist(), len(result.files("test"))) == ([5, 10, 10], 10)
-    assert "lacking labels" in result.kinds
+    assert result.images.unknown.count(("ant",)) == 10
 
 
 def test_several_labels_in_one_table_of_a_split_count_for_all() -> None:

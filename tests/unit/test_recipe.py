@@ -180,7 +180,7 @@ def _flags(cell, places):
 
 
 @pytest.mark.parametrize("roles", [{}, {"class": ("Edema+Mass+Fracture",)}])
-@pytest.mark.parametrize("cell", ["-1", "?", "", "2", "#REF!"])
+@pytest.mark.parametrize("cell", ["maybe", "2", "#REF!"])
 def test_one_odd_cell_leaves_out_its_image_and_not_its_column(cell, roles):
     _flags(cell, [7])
     images, warnings = _init(roles=roles)
@@ -194,9 +194,8 @@ def test_rows_without_a_one_that_change_the_task_are_named():
     assert "rare lists" in _init()[1]
 
 
-@pytest.mark.parametrize("cell", ["-1", "u"])
-def test_a_column_with_many_odd_cells_is_named(cell):
-    _flags(cell, range(20))
+def test_a_column_with_many_odd_cells_is_named():
+    _flags("u", range(20))
     images, warnings = _init()
     assert images.classes == ("Edema", "Fracture") and "'Mass'" in warnings["unknown cells"]
 

@@ -23,6 +23,7 @@ from quorate.workers.data.reading.old_keys import (
 from quorate.workers.data.reading.path_patterns import Pattern, placeholders_in
 from quorate.workers.data.reading.recipe import OBJECTIVES, Recipe, RoleTexts, parse_roles
 from quorate.workers.data.reading.tables import Join
+from quorate.workers.data.reading.unknown_labels import UnknownLabels
 
 
 class Csv(Plugin):
@@ -52,6 +53,9 @@ class Csv(Plugin):
         this table's columns need `root`. any_extension: `7.dcm` also names `7.png`, unless another row does.
         skip_tables: tables that `file` matches but that are not read, such as a `test.csv` without labels.
         folder_columns: columns that name a folder above the image, if names repeat under `root`.
+        unknown_labels: what the unknown labels in `label_columns` mean: `absent` or `present`, or one of these for each
+        kind, e.g. `{empty: absent, uncertain: present, no_column: absent}`. The others count neither in training nor
+        in scores.
         """
 
         file: Path
@@ -74,6 +78,7 @@ class Csv(Plugin):
         folder_columns: tuple[str, ...] = Field(default=(), exclude_if=lambda names: not names)
         key: Annotated[tuple[str, ...], BeforeValidator(as_tuple)] = Field(default=(), exclude_if=lambda key: not key)
         any_extension: bool = Field(default=False, exclude_if=lambda is_set: not is_set)
+        unknown_labels: UnknownLabels = Field(default={}, exclude_if=lambda meanings: not meanings)
 
         def recipe(self, *, opens_tables: bool = True) -> Recipe:
             """How these parameters read the images. Raises ValueError, and DataError if it opens the tables."""
@@ -82,7 +87,7 @@ class Csv(Plugin):
             options = self.model_dump(include={"header", "encoding", "skip_tables", "any_extension"})
             tables = {**self.tables, MAIN: Join(key=key, **options)}
             same = ("file", "root", "layout", "exclude", "groups", "classes", "separator", "on_unreadable")
-            values = {name: getattr(self, name) for name in same}
+            values = {name: getattr(self, name) for name in (*same, "unknown_labels")}
             recipe = Recipe(roles=parse_roles(self.roles, tables), tables=tables, **values)
             if self.label_columns:
                 recipe = recipe.with_role("class" if self.one_hot else "labels", Flags(self.label_columns))
@@ -116,6 +121,7 @@ class Csv(Plugin):
             if self.key and not (in_layout or recipe.target in recipe.roles):
                 raise ValueError("name the column of the labels, as in `roles: {class: label}`")
             check_layout(self.layout)
+            recipe.check_unknown_labels()
             return self
 
     params: Params

@@ -14,6 +14,7 @@ from quorate.workers.data.reading.old_keys import Rules
 from quorate.workers.data.reading.path_patterns import PathPattern, Pattern
 from quorate.workers.data.reading.recipe import Recipe, RoleTexts, parse_roles
 from quorate.workers.data.reading.tables import Join
+from quorate.workers.data.reading.unknown_labels import UnknownLabels
 
 
 class Folder(Plugin):
@@ -39,6 +40,7 @@ class Folder(Plugin):
         says, e.g. `{class: "patients.csv:grade", group: folder1}`.
         tables: how the tables of these fields are joined to the images, by their paths from `root`, e.g.
         `{patients.csv: {key: id, matches: folder1}}`.
+        unknown_labels: as in `csv`, if the role `labels` joins columns of 0 and 1: `"t.csv:mass+t.csv:cyst"`.
         """
 
         root: Path
@@ -52,6 +54,7 @@ class Folder(Plugin):
         groups: Rules = Field(default=(), exclude_if=lambda rules: not rules)
         roles: RoleTexts = Field(default={}, exclude_if=lambda roles: not roles)
         tables: dict[str, Join] = Field(default={}, exclude_if=lambda tables: not tables)
+        unknown_labels: UnknownLabels = Field(default={}, exclude_if=lambda meanings: not meanings)
 
         def recipe(self) -> Recipe:
             """How these parameters read the images. Raises ValueError."""
@@ -64,6 +67,7 @@ class Folder(Plugin):
             if not has_labels and any("class" not in PathPattern(text).fields for text in self.layout):
                 raise ValueError('a layout needs {class}, as in "{class}/{owner}/*"')
             check_layout(self.layout)
+            self.recipe().check_unknown_labels()
             if self.layout and self.domains is not None:
                 raise ValueError("give either `layout` or `domains`")
             if self.split_lists and PathPattern(self.split_lists).fields != ["split"]:

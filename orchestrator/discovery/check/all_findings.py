@@ -28,6 +28,7 @@ def all_findings(trial: Trial, files: Files, pairs: Sequence[Pair]) -> list[Find
         *trial.reading.findings,
         *images.findings,
         *_unreadable(images),
+        *_unused_meanings(recipe, files),
         *_without_a_row(recipe, files),
         *table_findings(recipe, files),
         *data_findings(images, trial.owners),
@@ -47,6 +48,12 @@ def _without_a_row(recipe: Recipe, files: Files) -> list[Finding]:
         return []
     named = {path for columns, fields in family.members for path in images_of(columns, fields, files.tables.index)}
     return left_out([path for path in files.tree.images if path not in named], "not in the table")
+
+
+def _unused_meanings(recipe: Recipe, files: Files) -> Iterator[Finding]:
+    if files.choices.unknown_labels and not recipe.label_columns:
+        text = "--unknown is not used: it needs several labels per image, with a column of 0 and 1 for each"
+        yield Finding("unused meanings", text)
 
 
 def _unreadable(images: Images) -> Iterator[Finding]:

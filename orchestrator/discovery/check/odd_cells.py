@@ -11,16 +11,13 @@ from quorate.orchestrator.formatting import counted, listed
 from quorate.schemas.validation_errors import shorten
 from quorate.workers.data.findings import Finding
 from quorate.workers.data.images import Images
-from quorate.workers.data.reading.cells import FLAGS, MAYBE_MISSING, MISSING
+from quorate.workers.data.reading.cells import FLAGS, is_unknown
 from quorate.workers.data.reading.part_names import part_named
 from quorate.workers.data.reading.recipe import Recipe
-from quorate.workers.data.reading.role_values import ANNOTATOR
-from quorate.workers.data.reading.tables import plain
+from quorate.workers.data.reading.tables import ANNOTATOR, plain
 
 RARE = 0.1
 """If at most this share of the images do not have exactly one label, those may be slips."""
-
-UNCERTAIN = {"", "-1", "-1.0", *MISSING, *MAYBE_MISSING}
 
 FEW_OTHERS = 2
 """A column of 0 and 1 may also have this many other values, such as `u` and `maybe`."""
@@ -58,7 +55,7 @@ def _unused_columns(sheet: Sheet, recipe: Recipe, choices: Choices) -> Iterator[
     has_flags = (recipe.flags or is_one_finding) and not choices.names_classes
     for title in (title for title in cells if plain(title) not in used):
         if has_flags and _may_be_flags(cells[title]):
-            are_known, needed = [cell.lower() in FLAGS for cell in cells[title]], "0 or 1"
+            are_known, needed = [cell.lower() in FLAGS or is_unknown(cell) for cell in cells[title]], "0, 1 or -1"
         elif ROLE_NAMES["split"].fullmatch(plain(title)) and not (choices.names_split or "split" in choices.columns):
             are_known, needed = [bool(part_named(cell)) for cell in cells[title]], "train, val or test"
         else:
@@ -71,18 +68,19 @@ def _unused_columns(sheet: Sheet, recipe: Recipe, choices: Choices) -> Iterator[
 
 
 def _may_be_flags(cells: Sequence[str]) -> bool:
+    cells = [cell for cell in cells if not is_unknown(cell)]
     others = [cell for cell in cells if cell.lower() not in FLAGS]
     if any(map(str.isdecimal, others)):  # grades or folds, unless such numbers are rare
         return len(others) <= RARE * len(cells)
     has_both = {FLAGS.get(cell.lower()) for cell in set(cells)} >= {True, False}
     allowed = FEW_OTHERS if has_both else 0
-    return len(others) < len(cells) and (len(set(others) - UNCERTAIN) <= allowed or 3 * len(others) <= len(cells))
+    return len(others) < len(cells) and (len(set(others)) <= allowed or 3 * len(others) <= len(cells))
 
 
 def _rare_lists(images: Images) -> Iterator[Finding]:
     odd = [(path, labels) for path, labels in zip(images.paths, images.texts, strict=False) if len(labels) != 1]
     has_several = any(labels for _, labels in odd)
-    if odd and (len(odd) <= max(1, RARE * len(images)) or not has_several):
+    if odd and not images.unknown and (len(odd) <= max(1, RARE * len(images)) or not has_several):
         path, labels = odd[0]
         text = f"the task is several labels per image, only because of {counted(len(odd), 'image')}"
         example = f"{path} has {listed(labels) if labels else 'no label'}"

@@ -1,6 +1,7 @@
 """Looks up the fields that `--role` names."""
 
 from collections.abc import Sequence
+from itertools import chain
 from pathlib import Path
 from typing import NamedTuple
 
@@ -11,7 +12,7 @@ from quorate.orchestrator.discovery.propose.tables import JOINED_NAME
 from quorate.orchestrator.discovery.reading import ROLES
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.validation_errors import suggestion
-from quorate.workers.data.reading.cells import MARKS, MAYBE_MISSING, MISSING
+from quorate.workers.data.reading.cells import CHOICES, FLAGS, MARKS, are_flags, is_unknown
 from quorate.workers.data.reading.fields import MAIN, Column, Selection, Source, combine
 from quorate.workers.data.reading.neighbours import NeighbourRule
 from quorate.workers.data.reading.part_names import parts_of
@@ -39,6 +40,26 @@ class Chosen(NamedTuple):
     def columns(self) -> list[ColumnField]:
         """The fields that are in tables."""
         return [field for field in self.fields if isinstance(field, ColumnField)]
+
+    @property
+    def has_several_labels(self) -> bool:
+        """Whether its cells list labels, or are zeros and ones of which some are unknown, and so give no class."""
+        if any(CHOICES.fullmatch(value) for field in self.columns for value in field.counts):
+            return True
+        rows = {row for row in zip(*(own.values for own in self.columns), strict=True) if any(row)}
+        cells = set(chain(*rows))
+        are_marks = len(self.columns) == len(self.fields) > 1 and are_flags(cells, MARKS)
+        return are_marks and any(is_unknown(cell) for cell in cells if cell or self._has_zeros)
+
+    @property
+    def ticks_one_class(self) -> bool:
+        """Whether its columns have no zeros, and no image has more than one filled cell."""
+        rows = zip(*(own.values for own in self.columns), strict=True)
+        return not (self._has_zeros or self.has_several_labels) and all(sum(map(bool, row)) < 2 for row in rows)
+
+    @property
+    def _has_zeros(self) -> bool:
+        return any(FLAGS.get(cell.lower()) is False for field in self.columns for cell in field.counts)
 
 
 class ChosenFields:
@@ -86,15 +107,6 @@ class ChosenFields:
                 f"--role {role}={name} needs some values of that field", hint=f"write {example}, for example"
             )
         return chosen
-
-    def check_flags(self) -> None:
-        """Raise DataError if columns for one class each would give classes such as `0 1 ?`."""
-        for own in (own for own in self.of("class") if len(own.columns) > 1):
-            cells = {cell: field.title for field in own.columns for cell in field.counts if cell not in MISSING}
-            odd = [cell for cell in cells if cell.lower() not in MARKS]
-            if 0 < len(odd) < len(cells) and {"-1", "-1.0", *MAYBE_MISSING}.issuperset(odd):
-                hint = "choose one column, or write only 0 and 1"
-                raise DataError(f"{cells[odd[0]]}: {odd[0]} may mean no, or uncertain", hint=hint)
 
     def _check_split(self) -> None:
         values = [value for own in self.of("split") for value in own.fields[0].counts]

@@ -11,12 +11,12 @@ from quorate.orchestrator.discovery.options import Option, Question
 from quorate.orchestrator.discovery.propose.sheets import Sheet
 from quorate.schemas.errors import DataError
 from quorate.schemas.names import reading
-from quorate.workers.data.reading.cells import CHOICES, FLAGS, NO_LABEL, cell_values, loose_id
+from quorate.workers.data.reading.cells import CHOICES, FLAGS, NO_LABEL, SLIPS, are_flags, cell_values, loose_id
 from quorate.workers.data.reading.old_keys import TARGETS
 from quorate.workers.data.reading.part_names import part_named
-from quorate.workers.data.reading.role_values import ANNOTATOR
+from quorate.workers.data.reading.path_patterns import Fields
 from quorate.workers.data.reading.rows import FEW_DISPUTED
-from quorate.workers.data.reading.tables import column_indices, is_group_name, plain
+from quorate.workers.data.reading.tables import ANNOTATOR, column_indices, is_group_name, plain
 
 LABEL_WORDS = (
     *("label", "class", "classification", "diagnosis", "dx", "category"),
@@ -36,8 +36,11 @@ PERSON = re.compile("pat|subject|person|mrn|pid", re.IGNORECASE)
 FEWEST_GROUPS = 8
 """With fewer values, a column such as `part` names kinds, not pieces."""
 
-SLIPS = 0.05
-"""A column keeps its role if up to this share of its cells are not understood."""
+NO_FINDING = re.compile(r"no[ _-]?findings?")
+"""The title of a label column, although it has one of LABEL_WORDS."""
+
+NO_LABEL_NAMES = ("sex", "gender")
+"""Columns that often have 0 and 1 beside those of the labels."""
 
 MOST_OPTIONS = 6
 _MANY_VALUES = 12
@@ -47,14 +50,19 @@ class Columns:
     """The roles of the columns of a sheet, as indices. chosen: those that the user has named. Raises DataError.
 
     classes: the column that the user has chosen for one label or several, or the columns with 0 or 1 for each class.
+    flags: such columns, even if there is only one.
     unlabelled: the number of rows without a label, which `whole` has and `sheet` has not.
     """
 
-    def __init__(self, sheet: Sheet, chosen: Mapping[str, str | None], classes: Sequence[str] = ()) -> None:
+    def __init__(
+        self, sheet: Sheet, chosen: Mapping[str, str | None], classes: Sequence[str] = (), *, flags: Sequence[str] = ()
+    ) -> None:
         self.whole = self.sheet = sheet
-        self.unlabelled, self._chosen_flags = 0, [name for name in classes if name in sheet.header and classes[1:]]
+        self.unlabelled = 0
+        self._chosen_flags = [*flags, *(name for name in classes if name in sheet.header and classes[1:])]
         if len(classes) == 1:
             chosen = {**chosen, self._kind_of_target(sheet.index_of(classes[0])): classes[0]}
+        self._chosen = chosen
         self._find_roles(chosen)
         if "label" in self.roles and not NO_LABEL.isdisjoint(cells := sheet.values(self.roles["label"])):
             labelled = [row for row, cell in zip(sheet.rows, cells, strict=True) if cell not in NO_LABEL]
@@ -80,17 +88,32 @@ class Columns:
     def flags(self) -> dict[str, list[bool | None]]:
         """The columns with 0 or 1 for one class each, if no single column has the labels. None is any other cell."""
         sheet = self.sheet
-        free = self._free if sheet.has_header and self.target is None else []
-        names = self._chosen_flags or [sheet.header[i] for i in free if are_flags(sheet.values(i))]
+        names = self._chosen_flags or (self._flags_among(self._free) if self.target is None else [])
         if len(names) < 2 and not self._chosen_flags:
             return {}
-        return {name: [FLAGS.get(cell.lower()) for cell in sheet.values(sheet.index_of(name))] for name in names}
+        cells = {name: [cell.lower() for cell in sheet.values(sheet.index_of(name))] for name in names}
+        has_zeros = any(FLAGS.get(cell) is False for own in cells.values() for cell in set(own))
+        marks = FLAGS if has_zeros else FLAGS | {"": False}
+        return {name: list(map(marks.get, own)) for name, own in cells.items()}
+
+    @cached_property
+    def possible_flags(self) -> list[str]:
+        """These columns, or a single one. That may be one of several labels if other tables have other ones."""
+        if self.flags or self.target is None:
+            return list(self.flags) or self._flags_among(self._free)
+        is_guess = not (self._chosen.keys() & TARGETS or label_rank(self.whole.header[self.target]))
+        return self._flags_among([self.target]) if is_guess else []
+
+    def as_flags(self) -> "Columns":
+        """The same table with its possible flags as the labels."""
+        return self if self.flags else Columns(self.whole, self._chosen, flags=self.possible_flags)
 
     @property
     def has_several_labels(self) -> bool:
-        """Whether an image may have several labels, or none."""
-        rows = zip(*self.flags.values(), strict=True)
-        return "labels" in self.roles or any(row.count(True) != 1 for row in rows if None not in row)
+        """Whether an image may have several labels, or none. One class per image allows only a few unknown cells."""
+        rows = [row for row in zip(*self.flags.values(), strict=True) if set(row) != {None}]
+        has_gaps = any(own.count(None) > round(SLIPS * len(rows)) for own in zip(*rows, strict=True))
+        return "labels" in self.roles or has_gaps or any(row.count(True) > 1 or set(row) == {False} for row in rows)
 
     @property
     def separator(self) -> str | None:
@@ -124,8 +147,10 @@ class Columns:
     def is_like(self, other: "Columns") -> bool:
         """Whether one recipe reads both tables: their columns have the same titles, or the same places."""
         one, two = ({role: plain(own.sheet.header[i]) for role, i in own.roles.items()} for own in (self, other))
+        if self.possible_flags and other.possible_flags and all(key in TARGETS for key, _ in one.items() ^ two.items()):
+            return True
         if self.flags.keys() & other.flags.keys():
-            return one == two
+            return False
         has_same_places = self.roles == other.roles and len(self.sheet.header) == len(other.sheet.header)
         return has_same_places or (one == two and not (self.flags or other.flags))
 
@@ -150,6 +175,12 @@ class Columns:
     def _free(self) -> list[int]:
         return [i for i, name in enumerate(self.sheet.header) if name and i not in self.roles.values()]
 
+    def _flags_among(self, columns: Sequence[int]) -> list[str]:
+        """The titles of those columns that have 0 or 1 for a label."""
+        sheet = self.whole
+        named = (i for i in columns if sheet.has_header and plain(sheet.header[i]) not in NO_LABEL_NAMES)
+        return [sheet.header[i] for i in named if are_flags(sheet.values(i))]
+
     def _distinct(self, column: int) -> int:
         return len(set(self.sheet.values(column)) - {""})
 
@@ -171,6 +202,9 @@ class Columns:
     def _guess_target(self) -> dict[str, int]:
         """The column with labels or captions, if the names or the values leave no doubt."""
         ranks = {i: rank for i in self._free if (rank := label_rank(self.sheet.header[i]))}
+        if any(NO_FINDING.fullmatch(plain(self.sheet.header[i])) for i in ranks):
+            flags = self._flags_among(self._free)
+            ranks = {i: rank for i, rank in ranks.items() if len(flags) < 2 or self.sheet.header[i] not in flags}
         captions = [i for i in self._free if plain(self.sheet.header[i]) in CAPTION_NAMES]
         if captions and not ranks:
             return {"caption": captions[0]}
@@ -206,15 +240,16 @@ class Columns:
         return next((i for i in same if not any(map(str.isdecimal, self.sheet.values(i)))), column)
 
 
+def united(tables: Sequence[tuple[Columns, Fields]]) -> Sequence[tuple[Columns, Fields]]:
+    """Tables that are read together. If they have different columns of 0 and 1, each of these is a label."""
+    titles = {frozenset(map(plain, columns.possible_flags)) for columns, _ in tables}
+    return [(columns.as_flags(), fields) for columns, fields in tables] if all(titles) and len(titles) > 1 else tables
+
+
 def nearly_all(cells: Sequence[str], is_known: Callable[[str], object]) -> bool:
     """Whether all cells are known but for a few slips, which the reader then names."""
     slips = sum(count for cell, count in Counter(cells).items() if not is_known(cell))
     return slips <= round(SLIPS * len(cells))
-
-
-def are_flags(cells: Sequence[str]) -> bool:
-    """Whether nearly all cells are 0 or 1."""
-    return nearly_all(cells, lambda cell: cell.lower() in FLAGS)
 
 
 def label_rank(name: str) -> tuple[int, int] | None:

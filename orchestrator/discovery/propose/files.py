@@ -63,7 +63,9 @@ class Files:
         self.is_table = not is_dir(source) and (exists(source) or has_fields(str(source)))
         if choices.root and not self.is_table:
             raise DataError(f"{source} is no table", hint="leave out --root, which says where a table's images are")
-        listing = _listed((source, self.is_table, replace(choices, columns={}, classes={}, roles={})))
+        listing = _listed(
+            (source, self.is_table, replace(choices, columns={}, classes={}, roles={}, unknown_labels={}))
+        )
         self.tree, self.masks, self.masked = listing.tree, listing.masks, listing.masked
         self.is_huggingface = listing.is_huggingface
         self.tables = TableSearch(self.tree, choices, listing.index)

@@ -8,7 +8,7 @@ from pathlib import Path
 
 from quorate.orchestrator.discovery.options import Option
 from quorate.orchestrator.discovery.propose.chosen_fields import Chosen, ChosenFields
-from quorate.orchestrator.discovery.propose.columns import Columns, are_flags, divide_alike
+from quorate.orchestrator.discovery.propose.columns import Columns, divide_alike
 from quorate.orchestrator.discovery.propose.fields import ColumnField, PathField
 from quorate.orchestrator.discovery.propose.files import Files
 from quorate.orchestrator.discovery.propose.folders import SMALL_SHARE, is_unlabelled_test, reading_of
@@ -27,7 +27,7 @@ from quorate.orchestrator.discovery.reading import COLUMN_OF, Reading
 from quorate.orchestrator.formatting import listed
 from quorate.schemas.errors import DataError
 from quorate.workers.data.findings import Finding
-from quorate.workers.data.reading.cells import CHOICES
+from quorate.workers.data.reading.cells import are_flags
 from quorate.workers.data.reading.fields import Source
 from quorate.workers.data.reading.layouts import match_layout
 from quorate.workers.data.reading.path_fields import Place
@@ -59,9 +59,8 @@ class Roles:
             return None
         if len(columns) == 1:
             return None if family.lacks_somewhere(columns[0].title) else family
-        titles = {field.title for field in columns}
-        cells = [sheet.values(i) for sheet in family.sheets for i, title in enumerate(sheet.header) if title in titles]
-        return family if cells and all(map(are_flags, cells)) else None
+        has_flags = family.sheets[0].has_header and all(are_flags(field.values) for field in columns)
+        return family if has_flags and not chosen[0].ticks_one_class else None
 
     def of_table(self, family: Family) -> Reading:
         """The reading in which a table gives the classes."""
@@ -76,7 +75,6 @@ class Roles:
 
     def of_folders(self, layout: Sequence[str], family: Family | None) -> Reading:
         """The reading in which other fields give the classes. layout, family: the preselected ones, for other roles."""
-        self._chosen.check_flags()
         cleared = self._not_in_paths | set(self._taken(layout))
         preselected = [without_roles(text, cleared) for text in layout]
         layout = self._layout(preselected, cleared)
@@ -202,10 +200,8 @@ class Roles:
             if pattern := self._group_pattern(own):
                 patterns.append(pattern)
             else:
-                has_lists = any(CHOICES.fullmatch(value) for field in own.columns for value in field.counts)
-                roles["labels" if own.role == "class" and has_lists else own.role].append(
-                    own.source(main.file if main else None)
-                )
+                role = "labels" if own.role == "class" and own.has_several_labels else own.role
+                roles[role].append(own.source(main.file if main else None))
         for role, fields in roles.items():
             recipe = recipe.with_role(role, *fields)
         recipe = replace(recipe, groups=(*patterns, *self._chosen.neighbours))

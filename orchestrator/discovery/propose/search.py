@@ -123,7 +123,7 @@ def _finished(reading: Reading, files: Files) -> Reading:
         reading = without_usual_layout(reading)
     reading, patterns = _with_one_spelling(reading), rename_patterns(choices.classes, reading.classes)
     exact = {old: new for old, new in choices.classes.items() if old not in patterns}
-    return reading.with_recipe(classes={**reading.recipe.classes, **exact})
+    return reading.with_recipe(classes={**reading.recipe.classes, **exact}, unknown_labels=choices.unknown_labels)
 
 
 def _by_folders(tree: FileTree, layout: Sequence[str] = ()) -> list[Reading]:

@@ -11,7 +11,7 @@ from posixpath import basename, splitext
 from typing import NamedTuple
 
 from quorate.infra.formats.tables import WrongEncoding
-from quorate.orchestrator.discovery.propose.columns import ROLE_NAMES, Columns, divide_alike
+from quorate.orchestrator.discovery.propose.columns import ROLE_NAMES, Columns, divide_alike, united
 from quorate.orchestrator.discovery.propose.levels import Level, layout_of, levels_of, role
 from quorate.orchestrator.discovery.propose.sheets import Sheet, read_sheet, shape
 from quorate.orchestrator.discovery.propose.table_rows import Row, parts_in, rows_of
@@ -64,7 +64,16 @@ class Family(NamedTuple):
     @property
     def flags(self) -> list[str]:
         """The columns with 0 or 1 for one class each. A table may lack some of them."""
-        return list(dict.fromkeys(name for columns, _ in self.members for name in columns.flags))
+        titles: dict[str, str] = {}
+        for columns, _ in united(self.members):
+            titles |= {plain(title): title for title in columns.flags if plain(title) not in titles}
+        return list(titles.values())
+
+    @property
+    def has_empty_flags(self) -> bool:
+        """Whether a table has one of these columns, but no 0 or 1 in it."""
+        flags = set(map(plain, self.flags))
+        return any(flags & {*map(plain, own.whole.header)} - {*map(plain, own.flags)} for own, _ in self.members)
 
     def column(self, sheet: Sheet, place: int) -> str:
         """What a recipe calls a column of one of the tables: its title, or its number if the titles differ."""
@@ -140,7 +149,7 @@ class TableSearch:
 
     def reading(self, file: Path, tables: Sequence[tuple[Columns, Fields]], skipped: Sequence[str] = ()) -> Reading:
         """The reading of some tables, each with the fields of its path. file: their path or pattern."""
-        tables = sorted(tables, key=lambda table: not table[0].has_several_labels)  # a short one may show only one each
+        tables = sorted(united(tables), key=lambda own: not own[0].has_several_labels)  # a short one may show one each
         first, fields = tables[0]
         rows = [row for columns, own in tables for row in rows_of(columns, own, self.index)]
         paths = [row.path for row in rows]
@@ -166,7 +175,8 @@ class TableSearch:
             if key != "path":
                 recipe = recipe.with_role(ROLE_OF.get(key, key), Column(MAIN, family.column(first.sheet, place)))
         if first.flags:
-            return recipe.with_role("labels" if first.has_several_labels else "class", Flags(tuple(family.flags)))
+            has_several = first.has_several_labels or family.has_empty_flags
+            return recipe.with_role("labels" if has_several else "class", Flags(tuple(family.flags)))
         return recipe
 
     def _open_all(self) -> dict[str, Columns]:
@@ -263,7 +273,10 @@ def _has_classes(level: Level, rows: Sequence[Row]) -> bool:
 
 
 def _score(columns: Columns, rows: Sequence[Row], levels: Sequence[Level], *, has_fields: bool) -> float:
-    """A table beats class folders if it names its labels as such, and says more than the folders do."""
+    """A table beats class folders if it names its labels as such, and says more than the folders do.
+
+    Columns of 0 and 1 count as named if the table's name says so, or if each owner or part has such a table.
+    """
     if not has_fields and parts_in(columns.sheet.file.name) == {"test"}:  # it often has no labels
         return -5.0
     if not columns.labels:
@@ -271,7 +284,8 @@ def _score(columns: Columns, rows: Sequence[Row], levels: Sequence[Level], *, ha
     if any(divide_alike(level.names, [row.label for row in rows]) for level in levels):
         return 1.0 if has_fields or columns.roles.keys() & {"group", "split", "client", "domain"} else -1.0
     is_named = "label" in columns.roles and CLEAR_LABEL.search(columns.sheet.header[columns.roles["label"]])
-    return 1.0 if is_named else -1.0
+    has_label_columns = columns.flags and (has_fields or CLEAR_LABEL.search(columns.sheet.file.name))
+    return 1.0 if is_named or has_label_columns else -1.0
 
 
 def table_patterns(table: str, folders: Collection[str]) -> Iterator[str]:

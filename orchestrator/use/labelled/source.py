@@ -54,6 +54,9 @@ from quorate.workers.data.train_test_split import all_for_testing
 MISREADINGS = ("drops", "copies", "storage", "stray", "measurements", "spelling")
 """The doubts of `init` that also matter if nothing is trained."""
 
+SHOWN_NOTES = ("repeated rows", "unknown labels", "unknown by label", "given meanings", "ticks")
+"""The same for its notes."""
+
 NO_FINDING = re.compile(r"no[ _-]?findings?|none|normal|healthy", re.IGNORECASE)
 """What a table with several labels per image says for an image that has none."""
 
@@ -130,7 +133,7 @@ def read_labelled(
     images = found.images
     if images.objective == "captions":
         raise DataError(f"the images of {source} have captions", hint="this command needs images with classes")
-    shown = (own for own in images.findings if own.level != "note" or own.kind == "repeated rows")
+    shown = (own for own in images.findings if own.level != "note" or own.kind in SHOWN_NOTES)
     findings = [own.line(has_options=not is_yaml) for own in sorted(shown, key=lambda own: own.level == "warning")]
     missing = sorted(possibly_missing(images, known))
     gaps = [missing_value_warning("class", name).line() for name in missing]
@@ -230,6 +233,8 @@ def _for_objective(
             choices = replace(choices, columns=columns, roles=roles, root=root, encoding=encoding)
             trial = _preselected(recipe.file, choices, cache).trial
         recipe = with_several_labels(trial.reading.recipe, known)
+    elif objective == "multi_label" and recipe.flags:
+        recipe = recipe.with_role("labels", *recipe.roles[recipe.target])
     elif objective and recipe.main_column("labels") and "labels" not in choices.columns:
         recipe = with_one_class(recipe, trial.images, known)
     if recipe == trial.reading.recipe:

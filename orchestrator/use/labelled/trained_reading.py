@@ -82,7 +82,7 @@ class TrainedReading:
         for role, option in self._options.items():
             if option_for(found.recipe, role) != option:
                 found = self._with_role(found, role, option)
-        found = self._renamed(found)
+        found = self._renamed(self._with_meanings(found))
         how = f"in {self._trained.file}" if self._trained.file else "for training"
         added = [f"read as {how}, with {self.added}"] if str(self.added) else []
         warnings = [f"warning: {offer}; {advice}" for offer, advice in self._offers.items()]
@@ -131,6 +131,15 @@ class TrainedReading:
         if role != "class" or self._contradicts(found, other, is_own=is_own):
             self._warn(option, "if that field means the same here, add this option")
         return found
+
+    def _with_meanings(self, found: Labelled) -> Labelled:
+        """The images with the run's meanings of unknown labels, for the kinds that the user has not named."""
+        of_run, named = self._trained.recipe.unknown_labels, self._choices.unknown_labels
+        option = Option(unknown_labels={kind: meaning for kind, meaning in of_run.items() if kind not in named})
+        if not (option.unknown_labels and found.recipe.label_columns):
+            return found
+        self.added = self.added.then(option)
+        return self._with(Option())
 
     def _filled(self, found: Labelled) -> int:
         """How many images have a label other than a word for a missing value."""

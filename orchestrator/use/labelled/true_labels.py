@@ -17,7 +17,7 @@ from quorate.orchestrator.formatting import counted
 from quorate.schemas.errors import DataError
 from quorate.schemas.names import reading as plain_name
 from quorate.workers.data.images import Images
-from quorate.workers.data.reading.cells import CHOICES, FLAGS
+from quorate.workers.data.reading.cells import CHOICES, FLAGS, is_unknown
 from quorate.workers.data.reading.field_values import open_main_tables
 from quorate.workers.data.reading.fields import MAIN, Column, Flags, Selection
 from quorate.workers.data.reading.loader import unused_columns
@@ -144,7 +144,7 @@ def with_several_labels(recipe: Recipe, known: Sequence[str]) -> Recipe:
     """The recipe for a model with several labels. A column with the name of one says which images have it."""
     tables, cells = open_main_tables(recipe), _label_cells(recipe)
     flags = tuple(title for title in tables[0].header if _names(title) in map(_names, known))
-    if label_title(tables[0], recipe) in flags and set(map(str.lower, cells)) <= FLAGS.keys():
+    if label_title(tables[0], recipe) in flags and all(cell.lower() in FLAGS or is_unknown(cell) for cell in cells):
         return recipe.with_role("labels", Flags(flags))
     if any(re.search("[,;]", name) for name in cells.intersection(known)):
         recipe = replace(recipe, separator=recipe.separator or "|")

@@ -2,7 +2,8 @@
 
 import ast
 import re
-from collections.abc import Collection
+from collections import Counter
+from collections.abc import Collection, Iterable
 from functools import lru_cache
 from typing import Any, get_args
 
@@ -34,6 +35,18 @@ SEPARATORS = "|;,\n"
 
 
 FLAGS = {"1": True, "1.0": True, "true": True, "yes": True, "0": False, "0.0": False, "false": False, "no": False}
+
+
+UNCERTAIN = {"-1", "-1.0"}
+"""What a column of 0 and 1 has where a reader could not decide."""
+
+
+EMPTY = {cell.lower() for cell in NO_LABEL | MAYBE_MISSING}
+"""The cells that say nothing in such a column, in lower case."""
+
+
+SLIPS = 0.05
+"""A column keeps its role if up to this share of its cells are not understood."""
 
 
 MAX_CAPTION = 10_000
@@ -144,6 +157,20 @@ def parse_caption(text: str, at: str) -> str:
     if len(text) > MAX_CAPTION:
         raise DataError(f"{at}the caption has {len(text):,} characters", hint=f"shorten it to {MAX_CAPTION:,} or fewer")
     return " ".join(text.split())
+
+
+def is_unknown(cell: str) -> bool:
+    """Whether a cell in a column of 0 and 1 is empty or uncertain."""
+    return cell in UNCERTAIN or cell.lower() in EMPTY
+
+
+def are_flags(cells: Iterable[str], marks: Collection[str] = FLAGS) -> bool:
+    """Whether some cells say yes or no, and nearly all others are unknown. The reader names the slips."""
+    counts = Counter(cells)
+    filled = Counter({cell: count for cell, count in counts.items() if cell.lower() not in EMPTY})
+    known = sum(count for cell, count in filled.items() if cell.lower() in marks)
+    slips = filled.total() - known - sum(filled[cell] for cell in UNCERTAIN)
+    return known > 0 and slips <= round(SLIPS * filled.total())
 
 
 def are_marks(cells: Collection[str]) -> bool:

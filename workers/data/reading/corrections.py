@@ -66,6 +66,7 @@ class Corrections:
         index = {name: i for i, name in enumerate(sorted(spellings("classes", {*counts, *without_images})))}
         rarest = np.array([index[min(own, key=counts.__getitem__)] if own else NO_CLASS for own in labels], np.int64)
         images = replace(source, classes=tuple(index), labels=rarest, texts=tuple(labels) if source.texts else ())
+        images = replace(images, unknown=_still_unknown(source.unknown, labels))
         if source.objective == "single_label":
             of_all = ("skipped", "ignored", "notes", "splits", "warnings", "findings")
             kept = images.take(np.flatnonzero(rarest != NO_CLASS))
@@ -121,6 +122,13 @@ class Corrections:
 def labels_of(images: Images) -> list[Labels]:
     """Return the sorted labels of each image."""
     return [tuple(sorted(own)) for own in images.texts] or [(images.classes[i],) for i in images.labels.tolist()]
+
+
+def _still_unknown(unknown: Sequence[Labels], labels: Sequence[Labels]) -> tuple[Labels, ...]:
+    """The unknown labels of each image, without those that a correction has given it."""
+    pairs = zip(unknown, labels, strict=False)
+    left = tuple(tuple(name for name in names if not matching_name(name, own)) for names, own in pairs)
+    return left if any(left) else ()
 
 
 def _renamed(labels: Labels, names: Mapping[str, str]) -> Labels:

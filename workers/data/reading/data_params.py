@@ -8,6 +8,7 @@ from quorate.schemas.experiment import Data
 from quorate.workers.data.reading.fields import MAIN, field_text
 from quorate.workers.data.reading.recipe import Recipe, Role
 from quorate.workers.data.reading.tables import Join
+from quorate.workers.data.reading.unknown_labels import short_form
 from quorate.workers.datasets.csv import Csv
 from quorate.workers.datasets.folder import Folder
 
@@ -35,6 +36,7 @@ def data_of(recipe: Recipe) -> Data:
         "exclude": list(recipe.exclude),
         "label_columns": list(recipe.flags),
         "one_hot": bool(recipe.flags) and recipe.target == "class",
+        "unknown_labels": short_form(recipe.unknown_labels) if recipe.label_columns else None,
         "separator": recipe.separator,
         "roles": roles,
         "tables": {name: join for name, join in tables.items() if name != MAIN},

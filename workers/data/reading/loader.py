@@ -8,9 +8,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from quorate.infra.formats.json_tables import ALL_CHOICES
-from quorate.schemas.errors import DataError
-from quorate.schemas.names import matching_name, reading
-from quorate.schemas.validation_errors import suggestion
+from quorate.schemas.names import reading
 from quorate.workers.data.findings import Finding, examples, note
 from quorate.workers.data.images import (
     Images,
@@ -60,7 +58,8 @@ def read_folder(root: Path, on_unreadable: OnUnreadable = "fail") -> Images:
 
 def _listed(rows: ImageRows) -> list[ListedImage]:
     """An entry for each label of each image that is used."""
-    names = _new_names({label for row in rows.used.values() for label in row.labels}, rows.recipe)
+    labels = {label for row in rows.used.values() for label in row.labels}
+    names = {} if rows.label_columns else rows.recipe.new_names(labels)
     listed = []
     for row in rows.used.values():
         path = rows.fields.index.root / row.path
@@ -69,19 +68,6 @@ def _listed(rows: ImageRows) -> list[ListedImage]:
             name = names.get(label, label)
             listed.append(ListedImage(row.domain, name, path, row.owner or None, row.split, at, group=row.group))
     return listed
-
-
-def _new_names(labels: set[str], recipe: Recipe) -> dict[str, str]:
-    """The new name of each label that `classes` renames. Raises DataError for a key that is not a label."""
-    names = {}
-    for key, name in recipe.classes.items():
-        spellings = (matching_name(text, labels) for text in (key, f"{key}.0", key.removesuffix(".0")))
-        if label := next(filter(None, spellings), None):
-            names[label] = name
-        elif not matching_name(name, labels):  # the data may have the new name already
-            problem = f"{key!r} is not a label" if recipe.file else f"there is no class folder {key!r}"
-            raise DataError(f"{recipe.file or recipe.root}: classes: {problem}", hint=suggestion(key, sorted(labels)))
-    return names
 
 
 def _checked(listed: list[ListedImage], rows: ImageRows) -> Images:
@@ -101,7 +87,15 @@ def _checked(listed: list[ListedImage], rows: ImageRows) -> Images:
         images = build_images(readable, skipped)
     else:
         images = build_with_texts(listed, OBJECTIVES[recipe.target], source, recipe.on_unreadable)
-    return images.with_findings(*rows.findings, *extras, *_lists_as_classes(images, rows))
+    return _with_unknown_labels(images, rows).with_findings(*rows.findings, *extras, *_lists_as_classes(images, rows))
+
+
+def _with_unknown_labels(images: Images, rows: ImageRows) -> Images:
+    if not rows.label_columns:
+        return images
+    by_path = {rows.fields.index.root / row.path: row.unknown for row in rows.used.values() if row.unknown}
+    unknown = tuple(by_path.get(path, ()) for path in images.paths) if by_path else ()
+    return replace(images, unknown=unknown if any(unknown) else (), recorded=rows.label_columns.recorded)
 
 
 def _with_whole_split(images: Images, rows: ImageRows) -> Images:
@@ -156,9 +150,9 @@ def _unused_parts(rows: ImageRows, main: JoinedTable) -> Iterator[Finding]:
     for file in main.files:
         if titles := unused_columns(file, rows.recipe):
             yield note("ignored columns", f"ignored columns of {file.text.file}: {', '.join(titles)}")
-        if lacking := [title for title in rows.recipe.flags if plain(title) not in file.columns]:
-            text = f"{file.text.file} has no column {', '.join(lacking)}, so none of its images has that label"
-            yield note("lacking labels", text)
+        lacking = [title for title in rows.recipe.flags if plain(title) not in file.columns]
+        if lacking and rows.recipe.target == "class":
+            yield note("lacking labels", f"{file.text.file} has no column, and so no image, for {', '.join(lacking)}")
     further = ((path, row) for path in rows.used for row in main.rows[path][1:])
     repeated = [path for path, row in further if row.table is main.rows[path][0].table]
     if repeated and rows.recipe.target == "class":

@@ -8,12 +8,16 @@ from typing import Annotated, Literal, Self
 
 from pydantic import BeforeValidator, Field
 
+from quorate.schemas.errors import DataError
+from quorate.schemas.names import matching_name
 from quorate.schemas.objective import Objective
+from quorate.schemas.validation_errors import suggestion
 from quorate.workers.data.images import OnUnreadable
 from quorate.workers.data.reading.class_folders import Expected
 from quorate.workers.data.reading.fields import (
     MAIN,
     Column,
+    Combined,
     Flags,
     Source,
     columns_in,
@@ -24,6 +28,7 @@ from quorate.workers.data.reading.fields import (
 from quorate.workers.data.reading.group_rules import GroupRule, as_tuple
 from quorate.workers.data.reading.path_patterns import placeholders_in
 from quorate.workers.data.reading.tables import Join
+from quorate.workers.data.reading.unknown_labels import Meanings
 from quorate.workers.data.train_test_split import PARTS
 
 Role = Literal["class", "labels", "caption", "owner", "domain", "group", "split", "train", "val", "test", "skip"]
@@ -73,6 +78,7 @@ class Recipe:
     expect: Expected | None = None
     on_unreadable: OnUnreadable = "fail"
     old: OldRules | None = None
+    unknown_labels: Meanings = field(default_factory=dict)
 
     @property
     def target(self) -> str:
@@ -83,6 +89,15 @@ class Recipe:
     def flags(self) -> tuple[str, ...]:
         """The columns with 0 or 1 that give the labels, if there are any."""
         return next((own.titles for own in self.roles.get(self.target, ()) if isinstance(own, Flags)), ())
+
+    @property
+    def label_columns(self) -> list[Column]:
+        """The columns that may have 0 or 1 for one of several labels each: the flags, or columns that `+` joins."""
+        match self.roles.get("labels"):
+            case (Flags() | Combined() as own,):
+                columns = [column for column in columns_in(own) if column.title]
+                return columns if len(columns) == len(parts_of_field(own)) else []
+        return []
 
     @property
     def has_usual_folders(self) -> bool:
@@ -112,6 +127,23 @@ class Recipe:
             case (Column(table, title),) if table == MAIN:
                 return title
         return ""
+
+    def new_names(self, labels: set[str]) -> dict[str, str]:
+        """The new name of each label that `classes` renames. Raises DataError for a key that is not a label."""
+        names = {}
+        for key, name in self.classes.items():
+            spellings = (matching_name(text, labels) for text in (key, f"{key}.0", key.removesuffix(".0")))
+            if label := next(filter(None, spellings), None):
+                names[label] = name
+            elif not matching_name(name, labels):  # the data may have the new name already
+                problem = f"{key!r} is not a label" if self.file else f"there is no class folder {key!r}"
+                raise DataError(f"{self.file or self.root}: classes: {problem}", hint=suggestion(key, sorted(labels)))
+        return names
+
+    def check_unknown_labels(self) -> None:
+        """Raise ValueError if unknown labels have a meaning, but there can be none."""
+        if self.unknown_labels and not self.label_columns:
+            raise ValueError("unknown_labels needs several labels per image, with a column of 0 and 1 for each")
 
     def with_role(self, role: str, *fields: Source) -> Self:
         """The recipe with these fields for a role, or without that role. One kind of labels replaces the others."""

@@ -1,6 +1,6 @@
 """Reads the values of a field for a role, and names the cells that are not understood."""
 
-from collections.abc import Callable, Container, Mapping, Sequence
+from collections.abc import Callable, Collection, Container, Mapping, Sequence
 from functools import cache, partial
 from itertools import chain
 from typing import NamedTuple
@@ -8,21 +8,19 @@ from typing import NamedTuple
 from quorate.schemas.errors import DataError
 from quorate.schemas.names import reading
 from quorate.workers.data.findings import Finding
-from quorate.workers.data.reading.cells import MISSING, NO_LABEL, cell_values, parse_flag, valid_name
+from quorate.workers.data.reading.cells import FLAGS, MISSING, NO_LABEL, cell_values, parse_flag, valid_name
 from quorate.workers.data.reading.field_values import FieldValues
 from quorate.workers.data.reading.fields import MAIN, Column, Flags, Placeholder, Source
+from quorate.workers.data.reading.label_columns import LabelColumns
 from quorate.workers.data.reading.part_names import parts_of
 from quorate.workers.data.reading.recipe import Recipe
-from quorate.workers.data.reading.tables import RowErrors, TableRow, plain
+from quorate.workers.data.reading.tables import ANNOTATOR, RowErrors, TableFile, TableRow, plain
 
 Values = Sequence[str] | None
 """What a field says about one image; None if it says nothing."""
 
-ANNOTATOR = "annotator"
-"""The column in which Label Studio says who has labelled a row."""
-
 OF_LABEL_STUDIO = ("annotation_id", "choice")
-"""Further columns by which its exports are recognised."""
+"""The columns beside ANNOTATOR by which an export of Label Studio is recognised."""
 
 
 class RoleValues:
@@ -52,7 +50,8 @@ class RoleValues:
             return [(self._of_path(path, own, parse) if path in wanted else own) or None for path, own in pairs]
         is_strict = self.is_strict(role, field)
         if isinstance(field, Flags):
-            read = partial(_flags_in, names={plain(title): title for title in field.titles}, is_one_hot=role == "class")
+            names = {plain(title): title for title in field.titles}
+            read = partial(_one_hot_in, names=names, has_zeros=cache(partial(_has_zeros, names=names)))
         else:
             read = partial(_cell_in, name=plain(field.title), parse=parse, is_strict=is_strict)
         results = self._fields.from_rows(
@@ -63,11 +62,21 @@ class RoleValues:
             errors += result.errors if path in wanted else ()
             if result.is_disputed and role in ("class", "labels"):
                 self.disputed.add(path)
+        self._report(errors, is_strict=is_strict)
+        return [result.values for result in results]
+
+    def read_label_columns(self, wanted: Container[str]) -> LabelColumns:
+        """The columns of 0 and 1 that give several labels. wanted: as in `read`. Raises DataError."""
+        columns = LabelColumns(self._recipe, self._fields, wanted)
+        self.disputed |= columns.disputed
+        self._report(columns.errors, is_strict=self.is_strict("labels", self._recipe.roles["labels"][0]))
+        return columns
+
+    def _report(self, errors: RowErrors, *, is_strict: bool) -> None:
         if is_strict:
             self.errors += errors
         elif errors:
             self.findings.append(_unknown_cells(errors))
-        return [result.values for result in results]
 
     def _says_none(self, role: str, row: TableRow) -> bool:
         """Whether a row without labels says that there are none. Label Studio also exports open tasks."""
@@ -127,13 +136,17 @@ def _cell_in(row: TableRow, name: str, parse: Callable[[str], Sequence[str]], *,
     return () if is_missing and not is_strict else parse(cell)
 
 
-def _flags_in(row: TableRow, names: Mapping[str, str], *, is_one_hot: bool) -> Sequence[str]:
-    """The titles of the columns that have a 1. Tools write only the classes that occur in a table."""
-    present = (name for name in names if name in row.table.columns)
-    labels = [names[name] for name in present if parse_flag(row.cell(name), names[name], "")]
-    if is_one_hot and len(labels) != 1:
+def _one_hot_in(row: TableRow, names: Mapping[str, str], has_zeros: Callable[[TableFile], bool]) -> Sequence[str]:
+    """The title of the column that has a 1. Tools write only the classes that occur in a table, and people no zeros."""
+    filled = (name for name in names if name in row.table.columns and (row.cell(name) or has_zeros(row.table)))
+    labels = [names[name] for name in filled if parse_flag(row.cell(name), names[name], "")]
+    if len(labels) != 1:
         raise DataError(f"{len(labels)} of the label_columns have a 1", hint="with one_hot, each row needs exactly one")
     return labels
+
+
+def _has_zeros(file: TableFile, names: Collection[str]) -> bool:
+    return any(FLAGS.get(row.cell(name).lower()) is False for row in file.rows() for name in names)
 
 
 def _unknown_cells(errors: RowErrors) -> Finding:

@@ -17,6 +17,7 @@ from quorate.workers.data.reading.fields import MAIN, Placeholder, Source
 from quorate.workers.data.reading.group_ids import group_ids
 from quorate.workers.data.reading.image_index import ImageIndex
 from quorate.workers.data.reading.join import JoinedTable
+from quorate.workers.data.reading.label_columns import LabelColumns, has_label_columns
 from quorate.workers.data.reading.layouts import split_names
 from quorate.workers.data.reading.recipe import Recipe
 from quorate.workers.data.reading.role_values import RoleValues, Values
@@ -33,7 +34,10 @@ FEW_DISPUTED = 0.01
 
 @dataclass(slots=True)
 class ImageRow:
-    """One image. path: from the root. labels: its class, its labels or its captions. left_out: why it is not used."""
+    """One image. path: from the root. labels: its class, its labels or its captions. left_out: why it is not used.
+
+    unknown: the labels that it may or may not have.
+    """
 
     path: str
     labels: Sequence[str] = ()
@@ -42,12 +46,14 @@ class ImageRow:
     group: str = ""
     split: Part | None = None
     left_out: str = ""
+    unknown: tuple[str, ...] = ()
 
 
 class ImageRows:
     """The rows that a recipe gives. It opens no image. Raises DataError.
 
     all: those of all listed images. used: those that are not left out, by path. split_names: what the parts are called.
+    label_columns: those that give several labels, if any. The rows then have their labels under the new names.
     """
 
     def __init__(self, recipe: Recipe) -> None:
@@ -59,6 +65,7 @@ class ImageRows:
         self.split_names = self.found.parts
         self.findings = list(self.found.findings)
         self._values = RoleValues(recipe, self.fields)
+        self.label_columns: LabelColumns | None = None
         self._check_main_table()
         self._read_split_lists()
         self._skip()
@@ -68,6 +75,7 @@ class ImageRows:
         self._read_groups()
         raise_row_errors(self._values.errors)
         self.findings += self._table_findings()
+        self.findings += self.label_columns.findings(self.used) if self.label_columns else ()
 
     def _table_findings(self) -> list[Finding]:
         return [*self._values.findings, *(own for table in self.fields.tables.values() for own in table.findings())]
@@ -104,7 +112,7 @@ class ImageRows:
 
     def _read_labels(self) -> None:
         role = self.recipe.target
-        values = self._read(role)
+        values = self._read_label_columns() if has_label_columns(self.recipe, self.fields) else self._read(role)
         self._settle_annotators()
         for row, labels in self._required(role, values):
             row.labels = labels[:1] if role == "class" else labels
@@ -112,6 +120,13 @@ class ImageRows:
             for path, rows in self.main.rows.items():  # a row without a label gives no other role either
                 if len(rows) > 1:
                     self.main.rows[path] = [row for row in rows if row.cell(name) not in NO_LABEL]
+
+    def _read_label_columns(self) -> list[Values]:
+        self.label_columns = self._values.read_label_columns(self.used)
+        answers = [self.label_columns.answer(row.path) for row in self.all]
+        for row, answer in zip(self.all, answers, strict=True):
+            row.unknown = answer.unknown if answer else ()
+        return [answer.present if answer else None for answer in answers]
 
     def _settle_annotators(self) -> None:
         disputed = [row for row in self.used.values() if row.path in self._values.disputed]
@@ -227,7 +242,7 @@ class ImageRows:
             root = self.fields.index.root
             self._leave_out([row for row in lacking if os.path.lexists(root / row.path)], "outside the layout")
         self._settle_rows(role, [(row, own) for row, own in pairs if own and len(own) > 1])
-        if is_target and self.recipe.main_column(role):
+        if is_target and self.recipe.file and (self.recipe.main_column(role) or self.label_columns):
             self._require_images(f"{self.recipe.file}: no row has a label", "fill them in, or name another column")
         unread = next(compress(self.fields.index.images, values), None)
         hint = f"; only unread images have it, such as {unread}" if unread and len(lacking) == len(pairs) else ""

@@ -18,7 +18,7 @@ from quorate.schemas.base import Frozen
 from quorate.schemas.collected_errors import ErrorCollector
 from quorate.schemas.errors import DataError
 from quorate.schemas.validation_errors import shorten, suggestion
-from quorate.workers.data.reading.cells import FLAGS
+from quorate.workers.data.reading.cells import are_flags
 from quorate.workers.data.reading.group_rules import as_tuple
 from quorate.workers.data.reading.layouts import matching_files
 from quorate.workers.data.reading.path_patterns import Fields
@@ -28,6 +28,9 @@ GROUP_NAME = re.compile(
     r"|lot|wafer|module)(id|no|nr|num|number|uid|instanceuid|name|code)?|mrn|pid|group(id)?)"
 )
 """Names of columns that say which patient, part or video an image shows, without separators."""
+
+ANNOTATOR = "annotator"
+"""The column in which Label Studio says who has labelled a row."""
 
 
 class Join(Frozen):
@@ -229,5 +232,5 @@ def is_group_name(name: str) -> bool:
 
 
 def flag_columns(header: Sequence[str], rows: Sequence[Sequence[str]]) -> list[str]:
-    """The named columns that have 0 or 1 in all these rows."""
-    return [name for i, name in enumerate(header) if name and all("".join(r[i : i + 1]).lower() in FLAGS for r in rows)]
+    """The named columns that have 0 or 1 in these rows."""
+    return [name for i, name in enumerate(header) if name and are_flags("".join(row[i : i + 1]) for row in rows)]
