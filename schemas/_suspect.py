@@ -9,6 +9,7 @@ class Suspect:
     """place: of the image in its data set. suggested: the labels that the other images suggest for it.
 
     suspicion: by how much another answer beats its label, from about -1 (the label fits) to about 1 (it does not).
+    unknown: the labels of which the data do not say whether it has them.
     """
 
     place: int
@@ -16,6 +17,7 @@ class Suspect:
     labels: tuple[str, ...]
     suggested: tuple[str, ...]
     suspicion: float
+    unknown: tuple[str, ...] = ()
 
     @property
     def points(self) -> int:

@@ -76,6 +76,16 @@ def test_left_out_scores_are_those_of_models_without_each_group(images_, feature
     assert found == pytest.approx(expected, abs=1e-4)
 
 
+def test_a_label_is_learned_and_judged_only_where_it_is_known():
+    x, units = torch.randn(200, 5, generator=torch.Generator().manual_seed(0)), torch.arange(200) // 2
+    y = (x[:, :3] > 0).to(torch.int8)
+    y[60:, 1], y[1:, 2], y[199] = -1, -1, -1
+    scores = ridge.left_out_scores(x, y, units)
+    assert torch.allclose(scores[:60, 1:2], ridge.left_out_scores(x[:60], y[:60, 1:2], units[:60]))
+    found = [suspects.judged(scores.masked_fill(y < 0, value), y, has_several_labels=True) for value in (-5, 5)]
+    assert all(map(torch.equal, *found)) and not found[0][1][y < 0].any()
+
+
 def test_no_matrix_grows_with_the_square_of_the_images(monkeypatch):
     sides, eigh, solve = [], torch.linalg.eigh, torch.linalg.solve
     monkeypatch.setattr(torch.linalg, "eigh", lambda a: sides.append(a.shape[-1]) or eigh(a))

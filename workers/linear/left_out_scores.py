@@ -8,6 +8,8 @@ from collections.abc import Iterator
 
 import torch
 
+from quorate.schemas.objective import UNKNOWN
+
 PENALTIES = tuple(10 ** (power / 2) for power in range(-6, 3))
 """For features whose squared length is 1 on average. The one with the lowest error on left-out images is taken."""
 
@@ -18,8 +20,21 @@ ROWS = 4096
 def left_out_scores(x: torch.Tensor, y: torch.Tensor, units: torch.Tensor) -> torch.Tensor:
     """Scores (N, K), near 1 for the classes that an image seems to have, and near 0 for the others.
 
-    x: features (N, D). y: 1 for each label, else 0, (N, K). units: (N,), shared by images that are left out together.
+    x: features (N, D). y: 1 for each label, else 0, or UNKNOWN, (N, K). units: (N,), shared by images that are left out
+    together. A label is learned only from the images for which it is known, and has the score 0 for the others. Labels
+    that are known for the same images share a fit.
     """
+    scores = torch.zeros(y.shape, dtype=torch.float64)
+    patterns, pattern_of = torch.unique(y != UNKNOWN, dim=1, return_inverse=True)
+    for number, known in enumerate(patterns.T):
+        rows, columns = known.nonzero()[:, 0], pattern_of == number
+        if len(rows) > 1:
+            own = x if known.all() else x[rows]  # a copy of all features may take gigabytes
+            scores[rows[:, None], columns] = _with_best_penalty(own, y[rows][:, columns], units[rows])
+    return scores
+
+
+def _with_best_penalty(x: torch.Tensor, y: torch.Tensor, units: torch.Tensor) -> torch.Tensor:
     basis, spectrum = principal_parts(standardised(x))
     best, lowest = y.double(), float("inf")
     for penalty in PENALTIES:

@@ -54,6 +54,7 @@ def render(name: str, suspects: Sequence[Suspect], shown: int, form: Form, notes
         notes=notes,
         images=len(suspects),
         doubted=len(doubted),
+        has_unknown=any(suspect.unknown for suspect in asked),
         pairs=Counter((suspect.labels, suspect.suggested) for suspect in doubted).most_common(PAIRS),
         pictures=[(suspect, _thumbnail_or_none(suspect.path, side)) for suspect in asked],
         path_text=path_text,

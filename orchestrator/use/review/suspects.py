@@ -17,10 +17,11 @@ from quorate.orchestrator.use.labelled_features import readable_features
 from quorate.schemas._suspect import Suspect
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.experiment import Model
-from quorate.schemas.objective import FEWEST_CLASSES
+from quorate.schemas.objective import FEWEST_CLASSES, PRESENT, UNKNOWN
 from quorate.schemas.validation_errors import parse
 from quorate.workers.data._statistics import image_features
 from quorate.workers.data.features import Features
+from quorate.workers.data.label_matrix import label_matrix
 from quorate.workers.data.owners import Owner, Owners
 from quorate.workers.data.train_test_split import all_for_testing
 from quorate.workers.governance.refusals import of_backbone
@@ -54,7 +55,7 @@ def model_for(labelled: Labelled, backbone: str | None = None) -> Model:
     everybody = Owner("all", images, all_for_testing(len(images)))
     name = backbone or _backbone(Owners({"all": everybody}, {}, images.classes))[0]
     chosen = {"name": name, "params": yaml.safe_load(PARAMS) if name == PHOTOS else {}}
-    values = {"backbone": chosen, "inner_blocks": name == PHOTOS and images.objective == "single_label"}
+    values = {"backbone": chosen, "inner_blocks": name == PHOTOS}
     document = Document(values)
     model = parse(Model, document.values, document.place, document.written)
     if labelled.site and not backbone and (refused := next(of_backbone(labelled.site.policy, model.backbone), None)):
@@ -85,26 +86,41 @@ def check_enough(labelled: Labelled) -> None:
 def suspects(labelled: Labelled, features: torch.Tensor) -> list[Suspect]:
     """All images, the most suspicious first."""
     images, labels = labelled.images, labelled.labels
-    y = torch.tensor([[name in own for name in images.classes] for own in labels])
+    y = _label_matrix(labelled)
     scores = left_out_scores(features, y.float(), torch.from_numpy(labelled.units))
     margins, suggested = judged(scores, y, has_several_labels=images.objective == "multi_label")
-    values, rows, doubts = margins.tolist(), suggested.tolist(), (suggested != y).any(dim=1).tolist()
+    values, doubts = margins.tolist(), (suggested != (y == PRESENT)).any(dim=1).tolist()
+    rows, unknown = (
+        [tuple(compress(images.classes, row)) for row in own.tolist()] for own in (suggested, y == UNKNOWN)
+    )
     suspicion = [max(v, SLIGHT) if is_doubted else min(v, 0.0) for v, is_doubted in zip(values, doubts, strict=True)]
     return [
-        Suspect(i, images.paths[i], tuple(labels[i]), tuple(compress(images.classes, rows[i])), suspicion[i])
+        Suspect(i, images.paths[i], tuple(labels[i]), rows[i], suspicion[i], unknown[i])
         for i in sorted(range(len(values)), key=lambda i: (not doubts[i], -values[i]))
     ]
 
 
-def judged(scores: torch.Tensor, y: torch.Tensor, *, has_several_labels: bool) -> tuple[torch.Tensor, torch.Tensor]:
-    """By how much another answer beats each label (N,), and the suggested labels (N, K). y: the labels, bool (N, K).
+def _label_matrix(labelled: Labelled) -> torch.Tensor:
+    images = labelled.images
+    if images.objective == "multi_label":
+        return torch.from_numpy(label_matrix(images, images.classes))
+    return torch.eye(len(images.classes), dtype=torch.int8)[images.labels]
 
+
+def judged(
+    scores: torch.Tensor, labels: torch.Tensor, *, has_several_labels: bool
+) -> tuple[torch.Tensor, torch.Tensor]:
+    """By how much another answer beats each label (N,), and the suggested labels, bool (N, K).
+
+    labels: 1, 0 or UNKNOWN, (N, K). An unknown label is neither doubted nor suggested.
     Suggestions make up for how rare a class is. The margin does not, because a rare class collects more wrong labels.
     """
-    even = evened(scores, y)
+    y, known = labels.long() == PRESENT, labels.long() != UNKNOWN
+    even = evened(scores, y, known & ~y)
     if has_several_labels:  # both must object, or the doubts of many rare labels would add up to nearly all images
-        is_doubted = ((scores > 0.5) != y) & ((even > 0.5) != y)
-        return torch.where(y, 1 - 2 * scores, 2 * scores - 1).amax(dim=1), y ^ is_doubted
+        is_doubted = ((scores > 0.5) != y) & ((even > 0.5) != y) & known
+        margins = torch.where(y, 1 - 2 * scores, 2 * scores - 1).masked_fill(~known, -torch.inf)
+        return margins.amax(dim=1), y ^ is_doubted
     rival = scores.masked_fill(y, -torch.inf).amax(dim=1)
     return rival - scores[y], torch.arange(y.shape[1]) == (even + y * allowances(y)).argmax(dim=1, keepdim=True)
 
@@ -121,17 +137,17 @@ def allowances(y: torch.Tensor) -> torch.Tensor:
     return torch.where(counts >= FEWEST_UNITS, errors - errors.min(), 0.0)
 
 
-def evened(scores: torch.Tensor, y: torch.Tensor) -> torch.Tensor:
+def evened(scores: torch.Tensor, has: torch.Tensor, lacks: torch.Tensor) -> torch.Tensor:
     """The scores of each class, stretched so that its images lie 1 above the others, and 0.5 divides them fairly.
 
     Regression draws a score towards the share of its class, so a rare class would lose even on its own images.
     The border is as many deviations from the mean of its images as from that of the others.
     """
-    (high, above), (low, below) = _mean_and_deviation(scores, y), _mean_and_deviation(scores, ~y)
+    (high, above), (low, below) = _mean_and_deviation(scores, has), _mean_and_deviation(scores, lacks)
     gap = (high - low).clamp(min=SMALLEST_GAP)
     above, below = (deviation.maximum(SMALLEST_DEVIATION * gap) for deviation in (above, below))
     border = (high * below + low * above) / (above + below)
-    can_tell = torch.minimum(y.sum(dim=0), (~y).sum(dim=0)) >= FEWEST_UNITS
+    can_tell = torch.minimum(has.sum(dim=0), lacks.sum(dim=0)) >= FEWEST_UNITS
     return torch.where(can_tell, 0.5 + (scores - border) / gap, scores)
 
 
@@ -142,7 +158,12 @@ def _mean_and_deviation(scores: torch.Tensor, chosen: torch.Tensor) -> tuple[tor
 
 
 def warnings(labelled: Labelled) -> Iterator[str]:
-    """Which classes are too rare to be judged."""
+    """Which classes are too rare to be judged, and how many labels are unknown."""
+    if unknown := int((_label_matrix(labelled) == UNKNOWN).sum()):
+        yield (
+            f"unknown labels, which are not judged: {unknown:,}. The review's table cannot show them, so use it in "
+            "data.corrections, and not as a data set"
+        )
     units = defaultdict(set)
     for labels, unit in zip(labelled.labels, labelled.units.tolist(), strict=True):
         for name in labels:
