@@ -11,7 +11,7 @@ import click
 from quorate.infra.formats.safe_csv import BYTE_ORDER_MARK, Cell, csv_line
 from quorate.orchestrator.formatting import counted, percent, plain, print_error
 from quorate.orchestrator.use.predicting.given_images import AHEAD, column_width
-from quorate.schemas._prediction import GroupPrediction
+from quorate.schemas._prediction import GroupPrediction, Prediction
 from quorate.schemas.adapter import AdapterFacts
 
 if TYPE_CHECKING:
@@ -31,13 +31,24 @@ def print_text(rows: Iterable["Row"], facts: AdapterFacts, width: int) -> None:
         cells = [f"{name:<{width}}"]
         if isinstance(result, GroupPrediction):
             cells.append(f"{counted(result.images, 'image'):>10}")
-        cells += [f"{one.name} {percent(one.probability)}" for one in result.top]
-        if facts.thresholds:
-            cells.append(f"labels: {', '.join(result.labels or ()) or 'none'}")
+        cells += _classes(result, facts)
         cells += [f"[{flag}]" for flag in FLAGS if getattr(result, flag)]
         if flagged := [f"{count:,} {flag}" for flag in FLAGS if (count := getattr(result, f"{flag}_images", 0))]:
             cells.append(f"({', '.join(flagged)})")
         click.echo("  ".join(cells))
+
+
+def _classes(result: Prediction, facts: AdapterFacts) -> list[str]:
+    """With several labels and thresholds, the labels come first: a likelier class may be below its threshold."""
+    cells, labels = {one.name: f"{one.name} {percent(one.probability)}" for one in result.top}, result.labels or ()
+    if not facts.thresholds:
+        return list(cells.values())
+    if facts.objective != "multi_label":
+        return [*cells.values(), f"labels: {', '.join(labels) or 'none'}"]
+    least = dict(zip(facts.classes, facts.thresholds, strict=True))
+    above = ", ".join(f"{cells[name]} > {percent(least[name], '')}" for name in labels)
+    below = ", ".join(f"{cell} < {percent(least[name], '')}" for name, cell in cells.items() if name not in labels)
+    return [f"labels: {above or 'none'}", *([f"not: {below}"] if below else [])]
 
 
 def print_group_text(rows: Iterator["Row"], facts: AdapterFacts) -> None:

@@ -37,6 +37,7 @@ def adapt(model: str, images: Path, to: Path, **options: Any) -> None:
     with loading_torch():
         from quorate.orchestrator.api import adapting  # noqa: PLC0415
         from quorate.orchestrator.monitoring._encoding_status import showing_encoding  # noqa: PLC0415
+        from quorate.orchestrator.use.adapting.adaptation import check_objective  # noqa: PLC0415
         from quorate.orchestrator.use.open_model import open_model  # noqa: PLC0415
         from quorate.workers.device import use_exact_arithmetic  # noqa: PLC0415
 
@@ -44,7 +45,7 @@ def adapt(model: str, images: Path, to: Path, **options: Any) -> None:
     use_exact_arithmetic()
     choices = take_choices(options)
     adapting.check_target(to)
-    with open_model(Wanted(model, **options)) as parent, showing_encoding() as status:
+    with open_model(Wanted(model, **options), check_objective) as parent, showing_encoding() as status:
         adapted = adapting.adapt_and_export(parent, images, choices, to, partial(setattr, status, "text"))
     for note in adapted.notes:
         formatting.print_note(note)

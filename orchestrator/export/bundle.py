@@ -22,7 +22,7 @@ from quorate.orchestrator.storage.run_folder import read_report
 from quorate.orchestrator.storage.snapshots import is_snapshot
 from quorate.orchestrator.use import backbone_copy
 from quorate.orchestrator.use.client_model import CLIENTS, has_personal_models, personal_adapters
-from quorate.orchestrator.use.open_model import Opened, open_file, site_weights
+from quorate.orchestrator.use.open_model import Opened, open_file, site_weights, threshold_notes
 from quorate.orchestrator.use.result_lookup import find_result
 from quorate.schemas.adapter import AdapterFacts
 from quorate.schemas.base import Choice
@@ -84,7 +84,12 @@ for path in images:
     count = max(3, sum(p > 0.5 for p in probabilities))  # an image may have several labels
     most_likely = sorted(zip(probabilities, classes, strict=True), reverse=True)[:count]
     cells = [f"{{label}} {{100 * p:.1f}} %" for p, label in most_likely]
-    if thresholds:
+    if thresholds and config.get("objective") == "multi_label":
+        ranked = sorted(zip(probabilities, thresholds, classes), key=lambda own: -own[0])
+        above = [f"{{label}} {{100 * p:.1f}} % > {{100 * least:.1f}}" for p, least, label in ranked if p > least]
+        below = [f"{{label}} {{100 * p:.1f}} % < {{100 * least:.1f}}" for p, least, label in ranked[:3] if p <= least]
+        cells = [f"labels: {{', '.join(above) or 'none'}}", *([f"not: {{', '.join(below)}}"] if below else [])]
+    elif thresholds:
         labels = [label for label, p, least in zip(classes, probabilities, thresholds) if p > least]
         cells.append(f"labels: {{', '.join(labels) or 'none'}}")
     print(path, *cells, *(name for name in flagged if flagged[name]), sep="  ")
@@ -148,7 +153,9 @@ def export_file(file: Path, wanted: Wanted, to: Path, *, onnx: bool = False, sin
         onnx_model.require_libraries()
     write = _export_opened if run_folder.is_of_run_folder(file) else copy_export
     with site_weights(wanted):
-        return write(open_file(file, wanted), to, onnx=onnx, single_output=single_output)
+        opened = open_file(file, wanted)
+        notes = write(opened, to, onnx=onnx, single_output=single_output)
+    return "\n".join(filter(None, [notes, *threshold_notes(opened.adapter.facts, wanted)]))
 
 
 def check_target(to: Path) -> None:

@@ -1,6 +1,6 @@
 """Opens a run, an export or an adapter file as a classifier. Every command and every function that uses one does so."""
 
-from collections.abc import Collection, Iterator
+from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -16,13 +16,18 @@ from quorate.orchestrator.use.client_model import adapter_for, has_personal_mode
 from quorate.orchestrator.use.result_lookup import find_result
 from quorate.schemas._doubt import FEWEST_DISTANCES
 from quorate.schemas._reliability import ReportedDoubt
+from quorate.schemas.adapter import AdapterFacts
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.evaluations import Evaluations
+from quorate.schemas.messages import VISITORS
 from quorate.workers.inference._familiar import FEWEST_IMAGES
 from quorate.workers.inference.adapter_file import Adapter, is_own, shared_part, with_weights
 from quorate.workers.inference.classifier import Classifier, attached, classifier
 from quorate.workers.models._unavailable import WeightsUnavailable
 from quorate.workers.plugins import load
+
+Check = Callable[[AdapterFacts], None]
+"""Raises ConfigError for a model that a command does not take. It is called before the backbone is loaded."""
 
 
 @dataclass(frozen=True)
@@ -62,23 +67,25 @@ class Opened:
 
 
 @contextmanager
-def open_model(wanted: Wanted) -> Iterator[Opened]:
+def open_model(wanted: Wanted, check: Check | None = None) -> Iterator[Opened]:
     """The model, wherever it is: on this disk, among the results that this site has kept, or in the store.
 
     The folder of the last two is deleted at the end of the block; the classifier stays usable. Raises ConfigError.
     """
     with TemporaryDirectory(prefix="quorate-") as parent:
         found = find_result(wanted, Path(parent))
-        opened = open_file(found.file, wanted)
+        opened = open_file(found.file, wanted, check)
         yield replace(opened, notes_on_choice=(found.note, *opened.notes_on_choice)) if found.note else opened
 
 
-def open_file(file: Path, wanted: Wanted) -> Opened:
+def open_file(file: Path, wanted: Wanted, check: Check | None = None) -> Opened:
     """The model in the adapter file that `find_result` has found. Raises ConfigError."""
     adapter = _with_error_rate(adapter_for(file, wanted), wanted.error_rate, file.parent)
+    if check:
+        check(adapter.facts)
     with site_weights(wanted):
         model = _classifier(adapter, file.parent, wanted)
-    return Opened(model, adapter, file, wanted, tuple(_notes_on_choice(model, wanted.plugins)), tuple(_notes(model)))
+    return Opened(model, adapter, file, wanted, tuple(_notes_on_choice(model, wanted)), tuple(_notes(model)))
 
 
 def site_weights(wanted: Wanted) -> AbstractContextManager[None]:
@@ -107,6 +114,9 @@ def _with_error_rate(adapter: Adapter, error_rate: float | None, folder: Path) -
         return adapter
     if not 0 < error_rate < 1:
         raise ConfigError(f"the error rate {error_rate:g} is not between 0 and 1", hint="write 0.05 for 5 %")
+    if facts.objective == "multi_label":
+        hint = "leave it out; `quorate evaluate` shows the sensitivity and specificity of each label"
+        raise ConfigError("an error rate needs one class per image, and this model has several labels", hint=hint)
     if facts.doubt is None or facts.doubt.error_rate is None:
         hint = f"train with evaluate.error_rate: {error_rate:g}, and name neither an owner nor visitors"
         raise ConfigError("no images were set aside to certify an error rate of this model", hint=hint)
@@ -117,10 +127,23 @@ def _with_error_rate(adapter: Adapter, error_rate: float | None, folder: Path) -
     return Adapter(facts.model_copy(update={"doubt": doubt}), adapter.tensors)
 
 
-def _notes_on_choice(model: Classifier, plugins: Collection[str] | None) -> Iterator[str]:
+def _notes_on_choice(model: Classifier, wanted: Wanted) -> Iterator[str]:
     facts = model.facts
-    if not is_own(facts) and has_personal_models(facts.method.name, plugins):
+    if not is_own(facts) and has_personal_models(facts.method.name, wanted.plugins):
         yield f"this is the shared model, but {facts.method.name} trains personal ones: --owner takes one"
+    yield from threshold_notes(facts, wanted)
+
+
+def threshold_notes(facts: AdapterFacts, wanted: Wanted) -> Iterator[str]:
+    """Say if a model with several labels has no thresholds, and how to get some."""
+    if facts.objective != "multi_label" or facts.thresholds:
+        return
+    cure = "a run with evaluate.thresholds: true chooses them for its main model"
+    if wanted.group == VISITORS and not facts.group:
+        cure = "leave out --variant, or train with model.inner_blocks: false"
+    elif facts.client:
+        cure = "the joint model of a run with evaluate.thresholds: true has them, so leave out --owner"
+    yield f"this model has no thresholds, so a label needs over 50 %, which a rare one seldom reaches; {cure}"
 
 
 def _notes(model: Classifier) -> Iterator[str]:
@@ -128,7 +151,12 @@ def _notes(model: Classifier) -> Iterator[str]:
     if facts.adaptations:
         return
     if facts.client is None and facts.inner_blocks:
-        yield "this model is for the owners that trained it; as a new owner, use quorate adapt or --variant visitors"
+        cure = (
+            "train a run with start_from"
+            if facts.objective == "multi_label"
+            else "use quorate adapt or --variant visitors"
+        )
+        yield f"this model is for the owners that trained it; as a new owner, {cure}"
     if "unfamiliar" not in model._flags.names:
         needs = (
             f"a new logistic run without privacy, on {FEWEST_IMAGES} training images and {FEWEST_DISTANCES} validation "

@@ -17,7 +17,9 @@ from quorate.orchestrator.use.labelled_features import readable_features
 from quorate.orchestrator.use.open_model import Opened
 from quorate.orchestrator.use.scoring.seen import record_of
 from quorate.schemas.adaptation import Adaptation
+from quorate.schemas.adapter import AdapterFacts
 from quorate.schemas.errors import ConfigError, DataError
+from quorate.schemas.objective import IN_WORDS
 from quorate.schemas.validation_errors import suggestion
 from quorate.workers.data._scoring_split import learned_from
 from quorate.workers.inference.adapter_file import Adapter, with_adaptation
@@ -95,12 +97,17 @@ def _for_other_images(choices: Choices, added: Option) -> Option:
     )
 
 
-def _check_model(model: Classifier) -> None:
-    facts = model.facts
+def check_objective(facts: AdapterFacts) -> None:
+    """Raises ConfigError unless the model gives one class per image."""
     if facts.objective != "single_label":
-        kind = "captions" if facts.objective == "captions" else "several labels per image"
-        hint = "train a run with start_from instead"
-        raise ConfigError(f"only a model with one class per image can be adapted, and this one has {kind}", hint=hint)
+        method = " and method: logistic" * (facts.objective == "multi_label")
+        hint = f"write an experiment for your table with `quorate init`, and run it with start_from{method}"
+        message = f"only a model with one class per image can be adapted, and this one has {IN_WORDS[facts.objective]}"
+        raise ConfigError(message, hint=hint)
+
+
+def _check_model(model: Classifier) -> None:
+    check_objective(model.facts)
     if not model.module.cached:
         hint = "adapt a model of logistic, or train a run with start_from"
         raise ConfigError("this model changes the image tower, and adapting needs frozen features", hint=hint)
