@@ -1,9 +1,12 @@
 """What `quorate evaluate` finds: the scores of a model on labelled images. Shares are 0 to 1."""
 
+import operator
+from typing import Annotated
+
 from pydantic import Field
 
 from quorate.schemas.base import Frozen
-from quorate.schemas.class_scores import Cell
+from quorate.schemas.class_scores import Cell, OptionalShare
 from quorate.schemas.objective import Objective
 
 
@@ -15,8 +18,15 @@ class Estimate(Frozen):
     high: float
 
 
+OptionalEstimate = Annotated[Estimate | None, Field(exclude_if=operator.not_)]
+OptionalCount = Annotated[int, Field(exclude_if=operator.not_)]
+
+
 class ScoresOfClass(Frozen):
-    """One class against all others. A score is null if there are no images to measure it on."""
+    """One class against all others. A score is null if there are no images to measure it on.
+
+    With several labels, only the images count for which the label is known.
+    """
 
     name: str
     images: int
@@ -24,6 +34,9 @@ class ScoresOfClass(Frozen):
     specificity: Estimate | None = Field(description="share of the other images that are not taken for it")
     precision: Estimate | None = Field(description="share of the images taken for it that are of it")
     auc: Estimate | None = Field(description="area under the ROC curve")
+    average_precision: OptionalEstimate = Field(default=None, description="with several labels")
+    threshold: OptionalShare = Field(default=None, description="with several labels: above it, an image gets the label")
+    unknown: OptionalCount = Field(default=0, description="images of which the data do not say whether they have it")
 
 
 class Flags(Frozen):
@@ -39,11 +52,14 @@ class Scores(Frozen):
 
     images: int
     groups: int = Field(description="patients or other groups; an image without a group and without a copy is one")
-    accuracy: Estimate = Field(description="with several labels, the share of images whose labels are all right")
+    accuracy: Estimate = Field(description="with several labels, the share of images whose known labels are right")
     balanced_accuracy: Estimate | None = Field(description="mean sensitivity of the classes that have images")
     auc: Estimate | None = Field(description="mean over the classes that have one, and the means of their bounds")
     classes: tuple[ScoresOfClass, ...] = Field(description="those of the model, and then those that it lacks")
     flags: Flags
+    mean_auc: OptionalEstimate = Field(default=None, description="with several labels: `auc` with its own interval")
+    average_precision: OptionalEstimate = Field(default=None, description="mAP: mean over the labels that have an AUC")
+    unknown: OptionalCount = Field(default=0, description="the sum of that of the classes")
 
 
 class Bin(Frozen):
@@ -67,17 +83,21 @@ class Mistake(Frozen):
 
     image: str
     labels: tuple[str, ...]
-    predicted: tuple[str, ...]
+    predicted: tuple[str, ...] = Field(description="without the labels that are unknown for this image")
     probability: float = Field(description="of the wrong class; with several labels, of the surest wrong decision")
 
 
 class Gain(Frozen):
-    """The accuracy of the model minus that of the other one, on the same images."""
+    """The scores of the model minus those of the other one, on the same images."""
 
     accuracy: Estimate
     p: float = Field(description="two-sided, by McNemar's test for groups; below 0.05 the interval excludes 0")
     only_model: int = Field(description="images that only the model gets right")
     only_other: int = Field(description="images that only the other model gets right")
+    mean_auc: OptionalEstimate = Field(
+        default=None, description="with several labels: over those that both models have"
+    )
+    mean_auc_p: OptionalShare = Field(default=None, description="its two-sided p, by DeLong's test for groups")
 
 
 class Seen(Frozen):
@@ -115,7 +135,8 @@ class Evaluation(Frozen):
         return self.scores.accuracy.value
 
     def __repr__(self) -> str:
-        return f"<evaluation of {self.model}: accuracy {100 * self.accuracy:.1f} % on {self.scores.images:,} images>"
+        name, score = ("mean AUC", auc.value) if (auc := self.scores.mean_auc) else ("accuracy", self.accuracy)
+        return f"<evaluation of {self.model}: {name} {100 * score:.1f} % on {self.scores.images:,} images>"
 
 
 class Accuracy(Frozen):

@@ -1,6 +1,6 @@
 """An evaluation as sentences and tables, which the terminal and the page share."""
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
 from rich.console import Console
@@ -10,10 +10,20 @@ from quorate.orchestrator.formatting import counted, listed, percent, plain
 from quorate.schemas._scored import Estimate, Evaluation, EvaluationAtSites, Gain, Scores, ScoresOfClass
 
 MOST_ROWS = 30
-"""Rows of a table in the terminal. Of more classes, those with the lowest sensitivity are shown."""
+"""Rows of a table in the terminal. Of more classes, those with the lowest sensitivity or AUC are shown."""
 RISK = 0.05
 _WIDEST = 0.9
 """An interval that covers so much of the scale says nothing."""
+
+_CELLS: dict[str, Callable[[ScoresOfClass], str]] = {
+    "images": lambda c: f"{c.images:,}",
+    "unknown": lambda c: f"{c.unknown:,}",
+    "threshold": lambda c: "–" if c.threshold is None else percent(c.threshold, ""),
+    "sensitivity": lambda c: interval(c.sensitivity),
+    "specificity": lambda c: interval(c.specificity),
+    "AUC": lambda c: interval(c.auc),
+    "average precision": lambda c: interval(c.average_precision),
+}
 
 
 @dataclass(frozen=True)
@@ -49,52 +59,72 @@ def overview(evaluation: Evaluation) -> Table:
             name = f"{role}: {own.model}"
             rows[name if evaluation.other else "all images"] = own.scores
             rows |= {f"{name}, unseen" if evaluation.other else "unseen": own.unseen} if own.unseen else {}
-    return _means("", rows)
+    return _means(evaluation, "", rows)
 
 
-def of_classes(classes: Sequence[ScoresOfClass], most: int | None = None) -> Table:
-    """A row for each class. most: if there are more, those without images are left out, and the weakest come first."""
-    name = "class"
+def main_scores(evaluation: Evaluation, scores: Scores) -> dict[str, Estimate | None]:
+    """The scores of a row by their names, the one that decides first."""
+    if evaluation.objective == "multi_label":
+        return {"mean AUC": scores.mean_auc, "mAP": scores.average_precision, "all labels right": scores.accuracy}
+    return {"accuracy": scores.accuracy, "balanced": scores.balanced_accuracy, "mean AUC": scores.auc}
+
+
+def of_classes(classes: Sequence[ScoresOfClass], most: int | None = None) -> list[Table]:
+    """A row for each class. most: if there are more, those without images are left out, and the weakest come first.
+
+    Labels with thresholds have two tables: how well their images are ranked, and what the thresholds give.
+    """
+    has_thresholds = any(c.threshold is not None for c in classes)
+    name, weakest = ("label", "weakest labels") if has_thresholds else ("class", "weakest classes")
     if most and len(classes) > most:
         classes = [c for c in classes if c.images]
     if most and len(classes) > most:
-        classes, name = sorted(classes, key=lambda c: c.sensitivity.value if c.sensitivity else 0), "weakest classes"
-    rows = [[c.name, f"{c.images:,}", *map(interval, (c.sensitivity, c.specificity, c.auc))] for c in classes]
-    return Table((name, "images", "sensitivity", "specificity", "AUC"), rows)
+        classes, name = sorted(classes, key=lambda c: _value(c.auc if has_thresholds else c.sensitivity)), weakest
+    tables: list[tuple[str, ...]] = [("images", "sensitivity", "specificity", "AUC")]
+    if has_thresholds:
+        counts = ("images", "unknown") if any(c.unknown for c in classes) else ("images",)
+        tables = [(*counts, "AUC", "average precision"), ("threshold", "sensitivity", "specificity")]
+    return [Table((name, *head), [[c.name, *(_CELLS[title](c) for title in head)] for c in classes]) for head in tables]
 
 
 def by_column(evaluation: Evaluation) -> list[Table]:
     """A table for each column of `--by`."""
-    return [_means(name, parts) for name, parts in evaluation.by.items()]
+    return [_means(evaluation, name, parts) for name, parts in evaluation.by.items()]
 
 
 def sentences(evaluation: Evaluation) -> Iterator[str]:
     """What the reader must know beside the tables."""
-    if evaluation.objective == "multi_label":
-        yield "With several labels, accuracy is the share of images whose labels are all right."
+    if unknown := evaluation.scores.unknown:
+        cells = evaluation.scores.images * len(evaluation.scores.classes)
+        yield f"{unknown:,} of the {cells:,} labels {'is' if unknown == 1 else 'are'} unknown. No score counts them."
     yield from _caveats(evaluation, "The model")
     yield from _doubt(evaluation)
     if evaluation.other and evaluation.gain:
         yield f"The other model is {evaluation.other.model}."
         yield from _caveats(evaluation.other, "It")
+        yield from _unshared(evaluation, evaluation.other)
         yield _gain(evaluation.gain, "all images")
     if evaluation.unseen_gain:
         yield _gain(evaluation.unseen_gain, "the images that neither has seen")
 
 
 def result(evaluation: Evaluation) -> str:
-    """How often the model is right, on unseen images if some are not, and where it is weakest."""
+    """How good the model is, on unseen images if some are not, and where it is weakest."""
     scores = evaluation.unseen or evaluation.scores
     images = counted(scores.images, "unseen image" if evaluation.unseen else "image")
     model = "the first model" if evaluation.other else "the model"
     right = "gets all labels right" if evaluation.objective == "multi_label" else "is right"
     said = f"Result: {model} {right} on {interval(scores.accuracy, ' %')} of {images}"
+    if scores.mean_auc:
+        auc, precision = (interval(score, " %") for score in (scores.mean_auc, scores.average_precision))
+        said = f"Result: {model} has a mean AUC of {auc} and an mAP of {precision} on {images}"
     said += ", but it has learned from these or their groups." if _is_all_seen(evaluation) else "."
     if not (_is_all_seen(evaluation) or (evaluation.seen and evaluation.seen.is_complete)):
         said += " It may have learned from some of these."
-    said += _weakest_class(scores.classes)
+    said += _weakest_label(scores.classes) if scores.mean_auc else _weakest_class(scores.classes)
     for name, parts in evaluation.by.items():
-        said += _weakest_part(name, {value: part.accuracy for value, part in parts.items()})
+        found = {value: part.mean_auc if scores.mean_auc else part.accuracy for value, part in parts.items()}
+        said += _weakest_part(name, {value: score for value, score in found.items() if score})
     return said
 
 
@@ -117,7 +147,7 @@ def next_step(evaluation: Evaluation, images: str = "IMAGES", model: str | None 
 
 def print_evaluation(evaluation: Evaluation, console: Console) -> None:
     """Print the tables, and then the sentences."""
-    tables = [overview(evaluation), of_classes(evaluation.scores.classes, MOST_ROWS), *by_column(evaluation)]
+    tables = [overview(evaluation), *of_classes(evaluation.scores.classes, MOST_ROWS), *by_column(evaluation)]
     _print_scores(heading(evaluation), tables, list(sentences(evaluation)), console)
 
 
@@ -133,7 +163,7 @@ def print_at_sites(found: EvaluationAtSites, console: Console) -> None:
     """Print the scores that sites have sent, and which sites have sent none."""
     owners = found.owners | ({"all owners": found.total} if found.total and len(found.owners) > 1 else {})
     rows = [[name, f"{own.images:,}", interval(own.accuracy)] for name, own in owners.items()]
-    tables = [Table(("owner", "images", "accuracy"), rows), of_classes(found.classes, MOST_ROWS)]
+    tables = [Table(("owner", "images", "accuracy"), rows), *of_classes(found.classes, MOST_ROWS)]
     lines = [f"warning: {warning}" for warning in found.warnings]
     lines += [f"No scores came from {listed(found.without_scores)}."] if found.without_scores else []
     _print_scores(f"run {found.run}", [table for table in tables if table.rows], lines, console)
@@ -174,6 +204,19 @@ def _weakest_class(classes: Sequence[ScoresOfClass]) -> str:
     return f" Its weakest class is {name}: it finds {round(share * images):,} of {images:,}."
 
 
+def _weakest_label(classes: Sequence[ScoresOfClass]) -> str:
+    ranked, said = [c for c in classes if c.auc], ""
+    if len({_value(c.auc) for c in ranked}) > 1:
+        weakest = min(ranked, key=lambda c: _value(c.auc))
+        said = f" Its weakest label is {weakest.name}, with an AUC of {interval(weakest.auc, ' %')}."
+    never = [c.name for c in classes if c.sensitivity and not c.sensitivity.value]
+    return said + (f" At its thresholds it never finds {listed(never)}." if never else "")
+
+
+def _value(estimate: Estimate | None) -> float:
+    return estimate.value if estimate else 0.0
+
+
 def _weakest_part(column: str, parts: Mapping[str, Estimate]) -> str:
     if len({accuracy.value for accuracy in parts.values()}) < 2:
         return ""
@@ -181,11 +224,9 @@ def _weakest_part(column: str, parts: Mapping[str, Estimate]) -> str:
     return f" By {column}, the weakest row is {value!r}, with {interval(parts[value], ' %')}."
 
 
-def _means(name: str, parts: Mapping[str, Scores]) -> Table:
-    rows = [
-        [part, f"{s.images:,}", *map(interval, (s.accuracy, s.balanced_accuracy, s.auc))] for part, s in parts.items()
-    ]
-    return Table((name, "images", "accuracy", "balanced", "mean AUC"), rows)
+def _means(evaluation: Evaluation, name: str, parts: Mapping[str, Scores]) -> Table:
+    rows = [[part, f"{s.images:,}", *map(interval, main_scores(evaluation, s).values())] for part, s in parts.items()]
+    return Table((name, "images", *main_scores(evaluation, evaluation.scores)), rows)
 
 
 def _caveats(evaluation: Evaluation, subject: str) -> Iterator[str]:
@@ -224,13 +265,24 @@ def _doubt(evaluation: Evaluation) -> Iterator[str]:
         yield "It has no flags for unfamiliar or unsure images."
 
 
+def _unshared(first: Evaluation, other: Evaluation) -> Iterator[str]:
+    ranked = [{c.name for c in own.scores.classes if c.auc} for own in (first, other)]
+    if first.gain and first.gain.mean_auc and ranked[0] != ranked[1]:
+        yield "The models have different labels, and are compared on those that both have."
+
+
 def _gain(gain: Gain, images: str) -> str:
-    value, low, high = (100 * number for number in (gain.accuracy.value, gain.accuracy.low, gain.accuracy.high))
-    verdict = "the difference may be chance"
-    if gain.p < RISK:
-        verdict = f"the {'first' if value > 0 else 'other'} model is more accurate"
-    p = "p < 0.001" if gain.p < 0.001 else f"p = {gain.p:.3f}"
+    if gain.mean_auc and gain.mean_auc_p is not None:
+        return f"On {images}, {_difference(gain.mean_auc, gain.mean_auc_p, 'better', 'points of mean AUC')}."
     return (
-        f"On {images}, {verdict}: {value:+.1f} points ({low:+.1f} to {high:+.1f}), {p}. "
+        f"On {images}, {_difference(gain.accuracy, gain.p, 'more accurate', 'points')}. "
         f"Only the first is right on {counted(gain.only_model, 'image')}, and only the other on {gain.only_other:,}."
     )
+
+
+def _difference(gain: Estimate, p: float, better: str, unit: str) -> str:
+    value, low, high = (100 * number for number in (gain.value, gain.low, gain.high))
+    verdict = (
+        f"the {'first' if value > 0 else 'other'} model is {better}" if p < RISK else "the difference may be chance"
+    )
+    return f"{verdict}: {value:+.1f} {unit} ({low:+.1f} to {high:+.1f}), {'p < 0.001' if p < 0.001 else f'p = {p:.3f}'}"

@@ -31,9 +31,13 @@ def test_without_groups_a_share_has_wilsons_interval():
 def test_more_images_of_the_same_patients_do_not_narrow_an_interval_even_at_100_percent():
     has, score = np.arange(10) < 5, -np.arange(10.0)
     many = np.repeat(np.arange(10), 30)
-    share, auc = intervals.share(np.ones(300, bool), many), intervals.auc(has[many], score[many], many)
+    share, auc = intervals.share(np.ones(300, bool), many), intervals.auc(has[many, None], score[many, None], many)
     assert (share.value, share.low) == pytest.approx((1, 10 / (10 + 1.959964**2)))
-    assert auc.value == 1 and auc.low == pytest.approx(intervals.auc(has, score, np.arange(10)).low) and auc.low < 0.8
+    assert (
+        auc.value == 1
+        and auc.low == pytest.approx(intervals.auc(has[:, None], score[:, None], np.arange(10)).low)
+        and auc.low < 0.8
+    )
 
 
 @pytest.mark.parametrize("accuracy", [0.6, 0.9, 0.99])
@@ -64,7 +68,7 @@ def test_the_interval_of_an_auc_holds(distance, are_mixed):
         units = patients(random)
         has = random.random(len(units)) < 0.5 if are_mixed else units < 12
         noise = 0.9**0.5 * random.normal(size=40)[units] + 0.1**0.5 * random.normal(size=len(units))
-        found = intervals.auc(has, np.where(has, distance + noise, -noise), units)
+        found = intervals.auc(has[:, None], np.where(has, distance + noise, -noise)[:, None], units)
         held += holds(found, NormalDist().cdf(distance / 2**0.5))
         widths.append(found.high - found.low)
     assert held / DRAWS > 0.92 and np.mean(widths) < 0.4
@@ -126,6 +130,88 @@ def test_scores_with_several_labels_are_scikit_learns():
     assert values(found, "auc") == pytest.approx(metrics.roc_auc_score(y, p, average=None))
     assert values(found, "sensitivity") == pytest.approx(metrics.recall_score(y, p > 0.5, average=None))
     assert values(found, "specificity") == pytest.approx(metrics.recall_score(~y, p <= 0.5, average=None))
+
+
+def with_unknown_labels(probabilities_of_unknown=None):
+    """Answers with ties, in which a third of the labels is unknown, but none of the first column."""
+    random = np.random.default_rng(0)
+    y, unknown = random.random((300, 3)) < [0.5, 0.2, 0.1], random.random((300, 3)) < [0, 0.5, 0.5]
+    p = (1 / (1 + np.exp(random.normal(size=y.shape) - 2 * y + 1))).round(2)
+    p[unknown] = probabilities_of_unknown or p[unknown]
+    least = (0.5, 0.4, 0.2)
+    more = {"has_several_labels": True, "unknown": unknown, "thresholds": least}
+    return Answers(tuple("abc"), y & ~unknown, (p > least) & ~unknown, p, np.arange(300) // 2, **more)
+
+
+def test_scores_with_unknown_labels_are_scikit_learns_on_the_known_ones():
+    answers = with_unknown_labels()
+    found, known = scores(answers), ~answers.unknown
+    own = [(answers.truth[known[:, k], k], answers.probabilities[known[:, k], k]) for k in range(3)]
+    aucs, precisions = ([f(y, p) for y, p in own] for f in (metrics.roc_auc_score, metrics.average_precision_score))
+    assert values(found, "auc") + values(found, "average_precision") == pytest.approx(aucs + precisions)
+    assert (found.mean_auc.value, found.average_precision.value) == pytest.approx((np.mean(aucs), np.mean(precisions)))
+    assert found.auc.low < found.mean_auc.low < found.auc.value < found.mean_auc.high < found.auc.high
+    for (y, p), c in zip(own, found.classes, strict=True):
+        assert c.sensitivity.value == pytest.approx(metrics.recall_score(y, p > c.threshold))
+        assert c.specificity.value == pytest.approx(metrics.recall_score(~y, p <= c.threshold))
+        assert (c.images, c.unknown) == (y.sum(), 300 - len(y))
+    assert found.unknown == answers.unknown.sum() == 900 - sum(b.answers for b in calibration(answers).bins)
+
+
+def test_the_answer_for_an_unknown_label_changes_nothing():
+    low, high, paths = with_unknown_labels(0.01), with_unknown_labels(0.99), list(map(str, range(300)))
+    assert (scores(low), calibration(low), mistakes(low, paths)) == (
+        scores(high),
+        calibration(high),
+        mistakes(high, paths),
+    )
+    gain, p = intervals.auc_gain(low.labels, low.probabilities, high.probabilities, low.units)
+    assert (gain.value, p) == (0, 1) and gain.low < 0 < gain.high
+
+
+def test_the_influences_on_an_average_precision_are_its_derivatives_by_the_weights():
+    answers = with_unknown_labels().take(list(range(20)))
+    y, p = answers.truth[:, 0], answers.probabilities[:, 0].round(1)
+    value, _, influences = intervals._precision(y, p)
+    moved = [metrics.average_precision_score(y, p, sample_weight=1 + 1e-6 * row) for row in np.eye(20)]
+    assert influences == pytest.approx((np.array(moved) - value) / 1e-6, abs=1e-6)
+
+
+def findings(random, units):
+    """Six labels that go together, a quarter of them unknown, and the scores of two models. Patients differ most."""
+
+    def noise():
+        of_patients = random.normal(size=(units.max() + 1, 6)) + random.normal(size=(units.max() + 1, 1))
+        return (of_patients[units] + 0.5 * random.normal(size=(len(units), 6))) / 1.5
+
+    y, shared = noise() > np.linspace(0.5, 1.3, 6), noise()
+    first, other = 1.2 * y + shared, 0.9 * y + 0.8 * shared + 0.6 * noise()
+    return np.where(random.random(y.shape) < 0.25, -1, y).astype(np.int8), first, other
+
+
+@pytest.mark.slow
+def test_the_intervals_of_the_mean_auc_of_its_gain_and_of_the_map_hold_with_patients():
+    def estimates(y, first, other, units):
+        gain = intervals.auc_gain(y, first, other, units)[0]
+        return intervals.auc(y, first, units), gain, intervals.average_precision(y, first, units)
+
+    random, everybody = np.random.default_rng(0), np.arange(200_000)
+    true = [e.value for e in estimates(*findings(random, everybody), everybody)]
+    held = np.zeros((2, 3))
+    for _ in range(DRAWS):
+        drawn = findings(random, units := patients(random, 100))
+        for row, counted in enumerate((units, np.arange(len(units)))):
+            held[row] += [e.low <= value <= e.high for e, value in zip(estimates(*drawn, counted), true, strict=True)]
+    assert (held[0] > 0.92 * DRAWS).all() and (held[1] < 0.8 * DRAWS).all()
+
+
+@pytest.mark.slow
+def test_the_interval_of_the_map_holds_for_rare_labels_whose_value_is_too_high():
+    random, units, found = np.random.default_rng(0), np.arange(200), []
+    for _ in range(DRAWS):
+        y = random.random((200, 14)) < 0.05
+        found.append(intervals.average_precision(y, random.random(y.shape), units))  # by chance it is 0.05
+    assert np.mean([e.value for e in found]) > 0.07 and np.mean([e.low <= 0.05 <= e.high for e in found]) > 0.92
 
 
 def test_calibration_flags_and_mistakes_of_five_answers():

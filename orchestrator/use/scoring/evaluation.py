@@ -1,14 +1,14 @@
 """Scores a model, or two, on all images of a folder, a table, an experiment or a site."""
 
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass
-from itertools import compress
+from dataclasses import dataclass, replace
+from itertools import chain, compress
 from pathlib import Path
 
 import numpy as np
 
 from quorate.orchestrator.discovery.reading import Choices
-from quorate.orchestrator.formatting import listed, path_text
+from quorate.orchestrator.formatting import counted, listed, path_text
 from quorate.orchestrator.reports.html.file import _write
 from quorate.orchestrator.use.labelled.for_model import labelled_for
 from quorate.orchestrator.use.labelled.source import Labelled, model_names
@@ -18,10 +18,12 @@ from quorate.orchestrator.use.scoring.columns import split_by
 from quorate.orchestrator.use.scoring.intervals import Mask
 from quorate.orchestrator.use.scoring.scores import Answers, calibration, confusion, mistakes, scores
 from quorate.orchestrator.use.scoring.seen import record_of
-from quorate.schemas._scored import Evaluation, Seen
+from quorate.schemas._scored import Evaluation, Gain, Seen
 from quorate.schemas.adapter import AdapterFacts
 from quorate.schemas.errors import ConfigError
+from quorate.schemas.objective import THRESHOLD, UNKNOWN
 from quorate.workers.data._scoring_split import learned_from
+from quorate.workers.data.label_matrix import label_matrix
 from quorate.workers.inference._answer import Answer
 from quorate.workers.inference.classifier import Classifier, Unreadable
 
@@ -44,6 +46,7 @@ def evaluate(
     """
     labelled, added = labelled_for(models, source, choices, site)
     classifiers = [_fitting(model.classifier, labelled) for model in models]
+    labelled = _with_known_labels(labelled, classifiers)
     for name in by:
         split_by(name, labelled)  # a wrong name must not wait for the encoding
     labelled, answered = _answered(classifiers, labelled)
@@ -80,6 +83,16 @@ def _fitting(model: Classifier, labelled: Labelled) -> Classifier:
     return model
 
 
+def _with_known_labels(labelled: Labelled, models: Sequence[Classifier]) -> Labelled:
+    """Without the images on which one of the models cannot be scored, because none of their labels is known."""
+    is_blank = np.any([_unknown(model.facts, labelled)[1].all(axis=1) for model in models], axis=0)
+    if not is_blank.any():
+        return labelled
+    images = replace(labelled.images.take(np.flatnonzero(~is_blank)), splits=labelled.images.splits)
+    note = f"left out, because none of their labels is known: {counted(int(is_blank.sum()), 'image')}"
+    return replace(labelled, images=images, notes=(*labelled.notes, note))
+
+
 def _answered(models: Sequence[Classifier], labelled: Labelled) -> tuple[Labelled, list[list[Answer]]]:
     """The images that all models can read, and the answers of each model for these. Raises DataError if none is."""
     found = [list(model._answers(labelled.images.paths)) for model in models]
@@ -89,30 +102,38 @@ def _answered(models: Sequence[Classifier], labelled: Labelled) -> tuple[Labelle
 
 
 def _as_arrays(model: Classifier, answers: Sequence[Answer], labelled: Labelled) -> Answers:
-    has_several, left_out = model.facts.objective == "multi_label", _without_column(model.facts, labelled)
-    known = [name for name in model.facts.classes if name not in left_out]
-    names = model_names(labelled.images.classes, known)
-    classes = (*known, *(name for name in labelled.images.classes if name not in names))
-    places = {name: place for place, name in enumerate(classes)}
+    facts, has_several = model.facts, model.facts.objective == "multi_label"
+    classes, unknown = _unknown(facts, labelled)
+    names, places = model_names(labelled.images.classes, facts.classes), {name: k for k, name in enumerate(classes)}
     probabilities = np.stack([answer.probabilities.numpy() for answer in answers]).astype(np.float64)
-    truth, predicted = (np.zeros((len(answers), len(classes)), dtype=bool) for _ in range(2))
+    truth, predicted = np.zeros((2, *unknown.shape), dtype=bool)
     for i, (labels, row) in enumerate(zip(labelled.labels, probabilities, strict=True)):
         truth[i, [places[names.get(label, label)] for label in labels]] = True
-        given = model.labels(row.tolist()) if has_several else [known[row.argmax()]]
-        predicted[i, [places[name] for name in given if name not in left_out]] = True
-    probabilities = probabilities[:, [name not in left_out for name in model.facts.classes]]
-    unfamiliar, unsure = _flag([a.unfamiliar for a in answers]), _flag([a.unsure for a in answers])
-    return Answers(classes, truth, predicted, probabilities, labelled.units, has_several, unfamiliar, unsure)
+        predicted[i, [places[name] for name in model.labels(row.tolist())] if has_several else row.argmax()] = True
+    unknown &= ~truth  # the images may spell one label of the model in two ways
+    kept: Mask = np.asarray(~unknown.all(axis=0))
+    thresholds = (facts.thresholds or (THRESHOLD,) * len(facts.classes)) if has_several else ()
+    return Answers(
+        classes=tuple(compress(classes, kept)),
+        truth=truth[:, kept],
+        predicted=(predicted & ~unknown)[:, kept],
+        probabilities=probabilities[:, kept[: len(facts.classes)]],
+        units=labelled.units,
+        has_several_labels=has_several,
+        unfamiliar=_flag([answer.unfamiliar for answer in answers]),
+        unsure=_flag([answer.unsure for answer in answers]),
+        unknown=unknown[:, kept],
+        thresholds=tuple(compress(thresholds, kept)),
+    )
 
 
-def _without_column(facts: AdapterFacts, labelled: Labelled) -> list[str]:
-    """The labels of a model on which a table with a column for each label says nothing."""
-    columns, renamed = labelled.recipe.flags, labelled.recipe.classes
-    if not columns or facts.objective != "multi_label":
-        return []
-    names = [*labelled.images.classes, *(renamed.get(name, name) for name in columns)]
-    named = set(model_names(names, facts.classes).values())
-    return [name for name in facts.classes if name not in named]
+def _unknown(facts: AdapterFacts, labelled: Labelled) -> tuple[tuple[str, ...], Mask]:
+    """The classes of a model and then those that it lacks, and which of them are unknown for each image."""
+    images = labelled.images
+    names = model_names([*images.classes, *images.recorded, *chain(*images.unknown)], facts.classes)
+    classes = (*facts.classes, *(name for name in images.classes if name not in names))
+    spelled = {of_model: name for name, of_model in sorted(names.items())}
+    return classes, label_matrix(images, [spelled.get(name, name) for name in classes]) == UNKNOWN
 
 
 def _flag(values: Sequence[bool | None]) -> Mask | None:
@@ -144,29 +165,43 @@ def _scored(
         seen=seen,
         mistakes=mistakes(answers, paths),
         unreadable=labelled.unreadable,
-        notes=(*opened.notes, *labelled.notes, *_notes(facts, labelled)),
+        notes=(*opened.notes, *labelled.notes, *_notes(facts, labelled, answers)),
     )
     return _Scored(evaluation, answers, is_seen)
 
 
 def _compared(model: _Scored, other: _Scored) -> Evaluation:
-    right, others, units = model.answers.right, other.answers.right, model.answers.units
     unseen = ~(model.is_seen | other.is_seen)
-    changes = {"other": other.evaluation, "gain": intervals.gain(right, others, units)}
+    changes = {"other": other.evaluation, "gain": _gain(model.answers, other.answers)}
     if _is_part(unseen):
-        changes["unseen_gain"] = intervals.gain(right[unseen], others[unseen], units[unseen])
+        changes["unseen_gain"] = _gain(model.answers.take(unseen), other.answers.take(unseen))
     return model.evaluation.model_copy(update=changes)
+
+
+def _gain(model: Answers, other: Answers) -> Gain:
+    gain = intervals.gain(model.right, other.right, model.units)
+    if not (model.has_several_labels and other.has_several_labels):
+        return gain
+    shared = sorted(model_names(model.classes[: model.known], other.classes[: other.known]).items())
+    own, others = [model.classes.index(name) for name, _ in shared], [other.classes.index(name) for _, name in shared]
+    rankings = model.probabilities[:, own], other.probabilities[:, others]
+    found = intervals.auc_gain(model.labels[:, own], *rankings, model.units)
+    return gain.model_copy(update={"mean_auc": found[0], "mean_auc_p": found[1]}) if found else gain
 
 
 def _is_part(images: Mask) -> bool:
     return bool(images.any() and not images.all())
 
 
-def _notes(facts: AdapterFacts, labelled: Labelled) -> Iterator[str]:
-    left_out = _without_column(facts, labelled)
-    if unread := sorted(set(model_names(labelled.unused_columns, left_out).values())):
-        yield f"labels that are not scored, because their columns are unused or not only 0 and 1: {', '.join(unread)}"
-    if left_out := [name for name in left_out if name not in unread]:
-        yield f"labels that are not scored, because the table has no column for them: {', '.join(left_out)}"
+def _notes(facts: AdapterFacts, labelled: Labelled, answers: Answers) -> Iterator[str]:
+    left_out = [name for name in facts.classes if name not in answers.classes]
+    causes = dict.fromkeys(left_out, "the table has no column for them")
+    for titles, cause in (
+        (labelled.unused_columns if left_out else (), "their columns are unused or not only 0 and 1"),
+        (labelled.images.recorded, "they are unknown for every image"),
+    ):
+        causes |= dict.fromkeys(model_names(titles, left_out).values(), cause)
+    for cause in sorted(set(causes.values()), reverse=True):
+        yield f"labels that are not scored, because {cause}: {', '.join(n for n in left_out if causes[n] == cause)}"
     if facts.thresholds and facts.objective == "single_label":
         yield f"the scores are those of the likeliest class; they do not use the thresholds of run {facts.run}"

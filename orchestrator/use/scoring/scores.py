@@ -1,7 +1,8 @@
 """From the answers of a model to its scores. One label per image and several labels take the same way."""
 
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, fields, replace
+from functools import cached_property
 from itertools import compress
 from statistics import fmean
 from typing import Any
@@ -9,10 +10,12 @@ from typing import Any
 import numpy as np
 from sklearn.metrics import confusion_matrix
 
-from quorate.orchestrator.use.scoring.intervals import Mask, Numbers, auc, share, share_or_none
+from quorate.orchestrator.use.scoring.intervals import Mask, Numbers, auc, average_precision, share, share_or_none
 from quorate.schemas._scored import Bin, Calibration, Estimate, Flags, Mistake, Scores, ScoresOfClass
 from quorate.schemas.class_scores import Cell
+from quorate.schemas.objective import ABSENT, UNKNOWN
 from quorate.workers.data.images import Indices
+from quorate.workers.data.label_matrix import LabelMatrix
 
 BINS = 10
 
@@ -23,6 +26,8 @@ class Answers:
 
     truth, predicted: (N, classes). probabilities: (N, K). units: (N,), shared by a group and by copies.
     unfamiliar, unsure: (N,), or None if the model does not have the flag.
+    unknown: (N, classes), where the data do not say; `truth` and `predicted` are false there. Each image has a known
+    label. thresholds: (K,), with several labels.
     """
 
     classes: tuple[str, ...]
@@ -33,10 +38,17 @@ class Answers:
     has_several_labels: bool = False
     unfamiliar: Mask | None = None
     unsure: Mask | None = None
+    unknown: Mask | None = None
+    thresholds: tuple[float, ...] = ()
+
+    @cached_property
+    def labels(self) -> LabelMatrix:
+        """`truth` with the unknown labels marked."""
+        return np.where(False if self.unknown is None else self.unknown, UNKNOWN, self.truth).astype(np.int8)
 
     @property
     def right(self) -> Mask:
-        """Whether each image gets exactly its labels."""
+        """Whether each image gets exactly its labels, as far as they are known."""
         return np.asarray((self.truth == self.predicted).all(axis=1))
 
     @property
@@ -46,7 +58,8 @@ class Answers:
 
     def take(self, chosen: Mask | list[int]) -> "Answers":
         """Only the answers for these images."""
-        arrays: dict[str, Any] = {name: x[chosen] for name, x in vars(self).items() if isinstance(x, np.ndarray)}
+        values = {field.name: getattr(self, field.name) for field in fields(self)}
+        arrays: dict[str, Any] = {name: x[chosen] for name, x in values.items() if isinstance(x, np.ndarray)}
         return replace(self, **arrays)
 
 
@@ -55,6 +68,7 @@ def scores(answers: Answers) -> Scores:
     classes = tuple(_of_class(answers, place) for place in range(len(answers.classes)))
     images, labels = np.nonzero(answers.truth)
     weights = 1 / answers.truth.sum(axis=0)[labels]
+    ranking = answers.labels[:, : answers.known], answers.probabilities, answers.units
     return Scores(
         images=len(answers.units),
         groups=len(np.unique(answers.units)),
@@ -63,6 +77,9 @@ def scores(answers: Answers) -> Scores:
         auc=_mean([c.auc for c in classes if c.auc]),
         classes=classes,
         flags=_flags(answers),
+        mean_auc=auc(*ranking) if answers.has_several_labels else None,
+        average_precision=average_precision(*ranking) if answers.has_several_labels else None,
+        unknown=sum(c.unknown for c in classes),
     )
 
 
@@ -79,8 +96,8 @@ def calibration(answers: Answers) -> Calibration:
     """How often answers are right, by their probability."""
     stated, right, units = answers.probabilities.max(axis=1), answers.right, answers.units
     if answers.has_several_labels:
-        stated, right = answers.probabilities.ravel(), answers.truth[:, : answers.known].ravel()
-        units = np.repeat(units, answers.known)
+        cells = np.nonzero(answers.labels[:, : answers.known] != UNKNOWN)
+        stated, right, units = answers.probabilities[cells], answers.truth[cells], units[cells[0]]
     places = np.minimum((stated * BINS).astype(int), BINS - 1)
     bins = tuple(
         Bin(answers=int(own.sum()), probability=float(stated[own].mean()), right=share(right[own], units[own]))
@@ -111,13 +128,18 @@ def mistakes(answers: Answers, paths: Sequence[str]) -> tuple[Mistake, ...]:
 
 def _of_class(answers: Answers, place: int) -> ScoresOfClass:
     has, taken, units = answers.truth[:, place], answers.predicted[:, place], answers.units
+    lacks, own = answers.labels[:, place] == ABSENT, slice(place, min(place + 1, answers.known))
+    ranking = answers.labels[:, own], answers.probabilities[:, own], units  # no column if the model lacks the class
     return ScoresOfClass(
         name=answers.classes[place],
         images=int(has.sum()),
         sensitivity=share_or_none(taken[has], units[has]),
-        specificity=share_or_none(~taken[~has], units[~has]),
+        specificity=share_or_none(~taken[lacks], units[lacks]),
         precision=share_or_none(has[taken], units[taken]),
-        auc=auc(has, answers.probabilities[:, place], units) if place < answers.known else None,
+        auc=auc(*ranking),
+        average_precision=average_precision(*ranking) if answers.has_several_labels else None,
+        threshold=next(iter(answers.thresholds[own]), None),
+        unknown=int((~has & ~lacks).sum()),
     )
 
 
