@@ -190,9 +190,7 @@ def test_no_finding_counts_like_an_empty_cell(models, images):
     assert scored("normal|amber").lacking == ("normal",)
 
 
-def test_a_column_with_uncertain_labels_is_not_called_missing(models, images):
-    rows = [
-        (path, int(name == "amber"), int(name == "blue"), i % 3 - 1) for i, (path, name) in enumerate(images.items())
-    ]
+def test_a_column_with_other_numbers_is_not_called_missing(models, images):
+    rows = [(path, int(name == "amber"), int(name == "blue"), i % 3) for i, (path, name) in enumerate(images.items())]
     notes = quorate.evaluate(models[1], write("t.csv", "path,amber,blue,green", rows)).notes
     assert notes[-1].endswith("not only 0 and 1: green")

@@ -214,11 +214,11 @@ def test_the_cells_of_a_table_of_features_are_not_looked_up(monkeypatch: pytest.
     assert len(_with().images) == 10 and len(asked) < 10_000
 
 
-def test_the_columns_of_all_owners_are_offered_together() -> None:
+def test_the_columns_of_all_owners_are_read_together() -> None:
     photos("data/{o}/{o}{n}{i}.png", n="ab")
     table("data/berlin/t.csv", "file,brick,wood", "berlina{i}.png,1,0", "berlinb{i}.png,0,1")
     table("data/paris/t.csv", "file,metal,brick", "parisa{i}.png,1,0", "parisb{i}.png,0,1")
-    assert _counts(_with().following("other classes")) == {"brick": 10, "wood": 5, "metal": 5}
+    assert _counts(_with()) == {"brick": 10, "wood": 5, "metal": 5}
     assert _counts(_with("--role class=metal")) == {"0": 5, "1": 5}
     assert Counter(_with("--role class=wood+metal").images.texts) == {(): 10, ("wood",): 5, ("metal",): 5}
 

@@ -17,8 +17,9 @@ from quorate.workers.data.label_matrix import label_matrix
 from quorate.workers.data.owners import owners_of, read_images
 from quorate.workers.data.reading.data_params import data_of, recipe_of
 from quorate.workers.datasets.csv import Csv
-from tests.support.layouts import photos
+from tests.support.layouts import found, photos
 from tests.support.reading import read_data, read_table, warning_kinds
+from tests.support.workbooks import workbook
 
 COUNT = 24
 SIGNS = {PRESENT: "1", ABSENT: "0", UNKNOWN: "?"}
@@ -62,7 +63,7 @@ def _texts(images):
 
 
 @pytest.mark.parametrize("key", ["path", ()])
-@pytest.mark.parametrize("cell", ["-1", "-1.0", "", "NaN", "NA", "n/a", "#N/A", "?"])
+@pytest.mark.parametrize("cell", ["-1", "-1.0", "\N{MINUS SIGN}1", "", "NaN", "NA", "n/a", "#N/A", "?"])
 def test_an_uncertain_or_empty_cell_among_zeros_is_unknown(cell, key):
     images = _read(["1,0", "0,1", f"1,{cell}", f"{cell},0", f"{cell},{cell}"], key=key)
     assert _signs(images) == {0: "10", 1: "01", 2: "1?", 3: "?0"}
@@ -94,6 +95,12 @@ def test_a_row_that_the_end_of_the_file_cuts_off_is_not_read():
     Path("data/t.csv").write_text("path,A,B\ns0.png,1,\ns1.png,,1\ns2.png,1")
     images = read_table("data/t.csv", key="path", label_columns=AB)
     assert _signs(images) == {0: "10", 1: "01"} and warning_kinds(images) == {"unknown cells"}
+
+
+def test_a_workbook_has_unknown_labels_too():
+    rows = [["path", "A", "B"], ["s0.png", 1, 0], ["s1.png", 0, 1], ["s2.png", -1, 1], ["s3.png", 1, None]]
+    images = read_table(workbook(Path("data/t.xlsx"), {"labels": rows}), key="path", label_columns=AB)
+    assert list(_signs(images).values()) == ["10", "01", "?1", "1?"]
 
 
 def test_a_label_without_a_one_is_recorded_but_no_class():
@@ -268,7 +275,7 @@ def test_init_reads_the_layout_of_chexpert():
     assert list(_signs(images, labels).values())[:3] == ["1000", "0100", "0110"]
 
 
-@pytest.mark.parametrize("roles", [{}, {"group": ()}])
+@pytest.mark.parametrize("roles", [{}, {"group": ()}, "all titles"])
 @pytest.mark.parametrize(
     "headers",
     [("A,B", "B,C"), ("A,B", "C,D,E"), ("A,B", "C"), ("A", "B,C"), ("A", "B"), ("Age,A", "B,C"), ("A,B", "b,C")],
@@ -281,8 +288,9 @@ def test_init_takes_the_union_of_the_owners_columns(headers, roles):
             ",".join(str(40 + n if own == "Age" else n >> i & 1) for i, own in enumerate(titles)) for n in range(16)
         ]
         _write(header, rows, f"data/{owner}/labels.csv", 100 * first)
-    images = _init(exclude=("./*.png",), roles=roles).images
     north, south = ({*header.upper().split(",")} - {"AGE"} for header in headers)
+    roles = {"class": ("+".join(sorted(north | south)),)} if roles == "all titles" else roles
+    images = _init(exclude=("./*.png",), roles=roles).images
     assert (set(images.classes), len(images)) == (north | south, 32)
     unknown = {(owner, frozenset(own)) for owner, own in zip(images.clients, images.unknown, strict=True)}
     assert unknown == {("north", frozenset(south - north)), ("south", frozenset(north - south))}
@@ -312,6 +320,38 @@ def test_chosen_columns_of_patients_with_unknown_cells_give_several_labels():
     Path("data/patients.csv").write_text("\n".join(["id,A,B", *rows, ""]))
     images = _init(exclude=("./*.png",), roles={"class": ("A+B",)}).images
     assert (images.classes, images.unknown.count(("A",)), images.unknown.count(("B",))) == (AB, 6, 6)
+
+
+@pytest.mark.parametrize(
+    ("options", "written"),
+    [
+        ("", None),
+        ("--unknown absent", dict.fromkeys(("empty", "uncertain", "no_column"), "absent")),
+        ("--unknown empty=absent", {"empty": "absent"}),
+        (
+            "--unknown uncertain=present --unknown absent",
+            {"empty": "absent", "uncertain": "present", "no_column": "absent"},
+        ),
+    ],
+)
+def test_init_writes_the_meanings_of_its_option(options, written):
+    _write("A,B", MIXED * 4)
+    result = found("data", *options.split())
+    assert result.params.get("unknown_labels") == written
+    assert ("unknown labels" in result.kinds) == ("--unknown absent" not in options)
+
+
+def test_init_warns_if_the_option_has_no_effect():
+    _write("label", ["cat", "dog"] * 12)
+    result = found("data", "--unknown", "absent")
+    assert "unused meanings" in result.warnings and "unknown_labels" not in result.params
+
+
+@pytest.mark.slow
+def test_check_counts_the_unknown_labels():
+    _write("A,B", MIXED * 4)
+    findings = quorate.check(quorate.init("data", backbone="small", unknown={"empty": "absent"}, verbose=False))
+    assert not findings.problems and any(line.startswith("8 of 40 ") for line in findings.summary)
 
 
 def test_a_table_without_a_known_label_is_refused():

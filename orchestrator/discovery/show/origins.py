@@ -116,7 +116,8 @@ def origins(images: Images, data: Data) -> Iterator[str]:
     found = Origins(images, data, recipe_of(data) or Recipe())
     yield f"classes from {found.of_classes}: {class_counts(images)}"
     if without := images.texts.count(()):
-        yield f"without a label, so with no finding: {counted(without, 'image')}"
+        finding = "known finding" if images.unknown else "finding"
+        yield f"without a label, so with no {finding}: {counted(without, 'image')}"
     sizes = [f"{name} ({count:,})" for name, count in sorted(Counter(images.clients or images.domains).items())]
     yield f"owners from {found.of_owners}: {listed(sizes, MOST_OWNERS)}" if found.of_owners else "no owners are named"
     yield from found.domains()

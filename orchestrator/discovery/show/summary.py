@@ -33,7 +33,8 @@ def _found(trial: Trial) -> Iterator[str]:
         yield f"{counted(len(images.classes), 'class')}: {class_counts(images)}; from {origins.of_classes}"
         if images.objective == "multi_label":
             several, without = sum(len(own) > 1 for own in images.texts), images.texts.count(())
-            yield f"an image may have several labels: {several:,} have more than one, and {without:,} have none"
+            none = "no known one" if images.unknown else "none"
+            yield f"an image may have several labels: {several:,} have more than one, and {without:,} have {none}"
     else:
         yield f"captions from {origins.of_classes}"
     sizes = [f"{name} ({len(owner.images):,})" for name, owner in trial.owners.clients.items()]

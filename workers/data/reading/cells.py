@@ -37,7 +37,7 @@ SEPARATORS = "|;,\n"
 FLAGS = {"1": True, "1.0": True, "true": True, "yes": True, "0": False, "0.0": False, "false": False, "no": False}
 
 
-UNCERTAIN = {"-1", "-1.0"}
+UNCERTAIN = {"-1", "-1.0", "\N{MINUS SIGN}1", "\N{MINUS SIGN}1.0"}
 """What a column of 0 and 1 has where a reader could not decide."""
 
 

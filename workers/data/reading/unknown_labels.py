@@ -69,7 +69,7 @@ def unknown_findings(counts: Counts, meanings: Meanings) -> Iterator[Finding]:
         if kinds := _by_kind(by_meaning[meaning]):
             yield note("given meanings", f"unknown labels that count as {meaning}: {_in_words(kinds)}")
     if ticked := sorted(label for label, state in counts if state == "unticked"):
-        yield note("ticks", f"an empty cell means absent in columns without zeros: {_some(ticked)}")
+        yield note("ticks", f"an empty cell means absent where there are only ones: {_some(ticked)}")
     labels = {meaning: _by_label(own).keys() for meaning, own in by_meaning.items()}
     if one_sided := sorted((labels["present"] & labels["unknown"]) - labels["absent"]):
         kinds = _by_kind(Counter({key: n for key, n in by_meaning["unknown"].items() if key[0] in one_sided}))
