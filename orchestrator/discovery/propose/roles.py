@@ -83,7 +83,8 @@ class Roles:
             reading = self._with_classes(reading)
         is_needed = family and (self._files.is_table or self._left_to(family)) and len(self._chosen.of("class")) < 2
         family = self._table_of_other_roles() or (family if is_needed else None)
-        if family and not family.has_labels_with_spaces:
+        titles = (field.title for own in self._chosen.of("class") for field in own.columns)
+        if family and not (family.has_labels_with_spaces or any(map(family.lacks_somewhere, titles))):
             return self._with_fields(self._within_table(reading, family), self._chosen.all, family)
         return self._with_fields(reading, self._chosen.all, None)
 
