@@ -96,8 +96,13 @@ RENAMED = {
     "quorate.orchestrator.reports.plain_text": {"closing_lines": "compat.functions.closing_lines"},
     "quorate.orchestrator.storage.run_folder": {"find_best": "compat.functions.find_best"},
     "quorate.orchestrator.storage.snapshots": {"find_version": "compat.functions.find_version"},
+    "quorate.schemas.class_scores": {"thresholds": "compat.functions.thresholds"},
     "quorate.schemas.messages": {"knows_stacks": "compat.functions.knows_stacks"},
     "quorate.workers.data.images": {"read_folder": "workers.data.reading.loader.read_folder"},
+    "quorate.workers.methods._admm": {
+        "NEWTON_STEPS": "workers.linear.losses.NEWTON_STEPS",
+        "proximal_logits": "workers.linear.losses.proximal_logits",
+    },
     "quorate.workers.methods._visitors": {
         "needs_statistics": "workers.linear.model_tensors.needs_statistics",
         "on_embedding": "compat.functions.on_embedding",

@@ -15,11 +15,25 @@ from pydantic import Field
 from quorate.schemas.base import Frozen
 from quorate.schemas.class_scores import ImageCount, Share
 
-Asked = Literal["own_images", "equal_classes", "other_owners", "personal", "earlier"]
+Asked = Literal[
+    "own_images", "equal_classes", "other_owners", "personal", "earlier",
+    "auc_own_images", "auc_other_owners", "auc_personal", "auc_earlier",
+]  # fmt: skip
 """What an owner can be asked: the three questions, the gain of its personal model, and the gain over version 0."""
+
+BY_AUC: dict[Asked, Asked] = {
+    "own_images": "auc_own_images",
+    "other_owners": "auc_other_owners",
+    "personal": "auc_personal",
+    "earlier": "auc_earlier",
+}
+"""With several labels, these questions have a second answer, with mean AUCs in place of the accuracies."""
 
 RISK_OF_MEANS, RISK_OF_DETAILS = 0.04, 0.01
 """The chance that any interval of a run misses: of the means over owners, and of single owners and classes."""
+
+FOLD_FACTOR = 2
+"""By how much cross-validation can raise a variance (see `of_folds`)."""
 
 WIDEST = 2.0
 """A margin that covers all differences between two accuracies."""
@@ -42,7 +56,7 @@ class Paired(Frozen):
 
 
 class Difference(Frozen):
-    """The accuracies of two models on the same images, and how sure their difference is."""
+    """The accuracies or mean AUCs of two models on the same images, and how sure their difference is."""
 
     before: Share = Field(description="alone, or in `change` version 0, 0 to 1")
     after: Share = Field(description="the model that the run has made, 0 to 1")
@@ -79,7 +93,7 @@ def of_folds(pair: Paired) -> Paired:
     Each image then also trains the models that test the others. What two images do to each other counts twice in the
     mean, and the variance of single images has it only once. docs/cross-validation.md has a simulation.
     """
-    return pair.model_copy(update={"variance": min(1.0, 2 * pair.variance)})
+    return pair.model_copy(update={"variance": min(1.0, FOLD_FACTOR * pair.variance)})
 
 
 def difference(parts: Sequence[Paired], z: float, *, by_images: bool = False) -> Difference:

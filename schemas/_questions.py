@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from functools import cached_property
 from typing import TYPE_CHECKING, Any
 
-from quorate.schemas._paired import RISK_OF_DETAILS, RISK_OF_MEANS, Asked, Paired, difference, quantile, shared
+from quorate.schemas._paired import BY_AUC, RISK_OF_DETAILS, RISK_OF_MEANS, Asked, Paired, difference, quantile, shared
 from quorate.schemas.benefit import BASELINES, Baselines, Benefit, Change, Gain, Question, gains
 from quorate.schemas.class_scores import Predictions, class_scores
 
@@ -20,10 +20,13 @@ FEW_OWN_MODELS = "fewer than two owners have sent their own model in time (sites
 
 
 class Answers:
-    """All comparisons at a version. They share the risk of 5 %, so each interval depends on how many there are."""
+    """All comparisons at a version. They share the risk of 5 %, so each interval depends on how many there are.
 
-    def __init__(self, evaluations: "Evaluations", version: int) -> None:
-        self.evaluations, self.version = evaluations, version
+    by_auc: those of several labels by their mean AUC, in place of those by accuracy.
+    """
+
+    def __init__(self, evaluations: "Evaluations", version: int, *, by_auc: bool = False) -> None:
+        self.evaluations, self.version, self.by_auc = evaluations, version, by_auc
         self.experiment, self.spec = evaluations.experiment, evaluations.spec
         self.is_balanced = evaluations.score != "accuracy"
         self.baselines = {owner: Baselines.model_validate(b) for owner, b in self._reported("baselines").items()}
@@ -33,8 +36,8 @@ class Answers:
         if not self.baselines:
             return None
         evaluations = self.evaluations
-        personal = self._question("personal") if "personal" in self._pairs else None
-        gained = personal or self._question(self._first)
+        personal = self.question("personal") if "personal" in self._pairs else None
+        gained = personal or self.question(self._first)
         overall, clients = gains(self.baselines, evaluations.examples)
         predictions = [Predictions.model_validate(p) for p in self._reported("personal_predictions").values()]
         return Benefit(
@@ -48,19 +51,26 @@ class Answers:
             never_found=tuple(
                 c.name for c in class_scores(evaluations.classes, predictions) if c.images and not c.recall
             ),
-            own_images=self._question("own_images"),
-            equal_classes=self._question("equal_classes"),
-            other_owners=self._question("other_owners"),
+            own_images=self.question("own_images"),
+            equal_classes=self.question("equal_classes"),
+            other_owners=self.question("other_owners"),
             personal=personal,
             counting_images=tuple(sorted(self._of_earlier_releases)),
         )
 
-    def change(self) -> Change | None:
+    def earlier(self) -> Question | None:
         """This version against version 0; None unless the run has started from another one."""
         if not (self.experiment.get("start_from") and self.version):
             return None
+        differs = self.evaluations.start_differs
+        return Question(not_asked=differs) if differs else self.question("earlier")
+
+    def change(self) -> Change | None:
+        """As `earlier`, with the classes."""
+        if (earlier := self.earlier()) is None:
+            return None
         if self.evaluations.start_differs:
-            return Change.model_validate({"not_asked": self.evaluations.start_differs})
+            return Change(**dict(earlier))
         names, z = self.evaluations.classes, self._z_of_details
         sharing = max(self._sharing.values(), default=1)
         classes = {
@@ -68,7 +78,7 @@ class Answers:
             for c, parts in sorted(self._classes.items())
         }
         untested = tuple(name for name in names if name not in classes) if classes else ()
-        return Change(**dict(self._question("earlier")), classes=classes, untested=untested)
+        return Change(**dict(earlier), classes=classes, untested=untested)
 
     def why_not_compared(self) -> str:
         """Why none of the three questions was asked; empty if one was, or if the experiment is unknown."""
@@ -83,7 +93,8 @@ class Answers:
         }
         return _first_true(reasons)
 
-    def _question(self, asked: Asked) -> Question:
+    def question(self, asked: Asked) -> Question:
+        """The answer of all owners together, and of each."""
         pairs = self._pairs.get(asked)
         if not pairs:
             return Question(not_asked=self._why_not(asked))
@@ -97,6 +108,8 @@ class Answers:
         experiment, is_new = self.experiment, len(self._of_earlier_releases) < len(self.baselines)
         reasons: dict[str, object] = {SCORES_KEPT: self.evaluations.keeps_scores}
         reasons[EARLIER_RELEASE] = self.baselines and not is_new
+        if self.by_auc and asked != "earlier" and (reason := self.why_not_compared()):
+            return reason
         if asked == "equal_classes":
             reasons["evaluate.per_class is false"] = not self.spec.get("per_class", True)
             reasons["the sites' policies withhold scores per class"] = self._reported("balanced_withheld")
@@ -122,10 +135,12 @@ class Answers:
         """By question and owner. A question that nobody has answered is missing."""
         answers: dict[str, Mapping[Asked, Any]] = self._reported("comparisons")
         answers |= {owner: self._from_baselines(owner) for owner in self._of_earlier_releases}
+        questions = {by_auc: asked for asked, by_auc in BY_AUC.items()}
         pairs = defaultdict[Asked, dict[str, Paired]](dict)
         for owner, answered in sorted(answers.items()):
             for asked, pair in answered.items():
-                pairs[asked][owner] = Paired.model_validate(pair)
+                if (asked in questions) == self.by_auc:
+                    pairs[questions.get(asked, asked)][owner] = Paired.model_validate(pair)
         return dict(pairs)
 
     @cached_property
@@ -145,7 +160,8 @@ class Answers:
 
     @cached_property
     def _z_of_details(self) -> float:
-        return quantile(RISK_OF_DETAILS, sum(map(len, self._pairs.values())) + len(self._classes))
+        classes = 0 if self.by_auc else len(self._classes)
+        return quantile(RISK_OF_DETAILS, sum(map(len, self._pairs.values())) + classes)
 
     @cached_property
     def _of_earlier_releases(self) -> set[str]:

@@ -10,8 +10,9 @@ from typing import Annotated, Any, Self
 
 from pydantic import Field, NonNegativeInt, PositiveInt, model_validator
 
+from quorate.old_paths import keep_released_names
 from quorate.schemas.base import Frozen, Label
-from quorate.schemas.histograms import Histogram, probability
+from quorate.schemas.histograms import Histogram
 
 ClassNumber = Annotated[int, Field(ge=0, lt=2**20)]
 Cell = tuple[ClassNumber, ClassNumber, PositiveInt]
@@ -23,12 +24,16 @@ ImageCount = Annotated[int, Field(ge=0, le=2**53)]
 
 
 class LabelCounts(Frozen):
-    """One of several labels, on the test images of one owner: how many have it, get it, and get it rightly."""
+    """One of several labels, on the test images of one owner: how many have it, get it, and get it rightly.
+
+    unknown: the images for which it is unknown. They are in no other count.
+    """
 
     images: ImageCount
     taken: ImageCount
     right: ImageCount
     average_precision: Share = 0.0
+    unknown: ImageCount = Field(default=0, exclude_if=operator.not_)
 
 
 class Retrieval(Frozen):
@@ -65,17 +70,19 @@ class Predictions(Frozen):
 
     @model_validator(mode="after")
     def _check_counts(self) -> Self:
-        if not all(c.images + c.taken - self.images <= c.right <= min(c.images, c.taken) for c in self.labels.values()):
-            raise ValueError("the counts of a label contradict each other")
+        for c in self.labels.values():
+            if not c.images + c.taken + c.unknown - self.images <= c.right <= min(c.images, c.taken):
+                raise ValueError("the counts of a label contradict each other")
         return self
 
 
 class Threshold(Frozen):
-    """When an image gets a label, as chosen on the validation images, and what that gives on the test images."""
+    """When an image gets a label, as chosen on validation images or folds, and what that gives on the test images."""
 
     probability: Share = Field(description="an image gets the label if its probability is above this, 0 to 1")
     recall: Share | None = Field(default=None, description="0 to 1")
     precision: Share | None = Field(default=None, description="0 to 1")
+    specificity: OptionalShare = Field(default=None, description="0 to 1")
 
 
 class ClassScores(Frozen):
@@ -85,6 +92,9 @@ class ClassScores(Frozen):
     images: NonNegativeInt = Field(description="number of test images of the class")
     grouped_pairs: NonNegativeInt = Field(
         default=0, exclude_if=operator.not_, description="pairs of them that belong to one group, or are copies"
+    )
+    unknown: NonNegativeInt = Field(
+        default=0, exclude_if=operator.not_, description="test images for which this label is unknown"
     )
     zero_shot: Share | None = Field(default=None, description="recall of the frozen backbone, 0 to 1")
     recall: Share | None = Field(
@@ -140,11 +150,12 @@ def _by_number(
     rankings = _rankings(predictions)
     images, taken, right = _totals(predictions)
     before, grouped = _totals(zero_shot), Counter[int]()
+    unknown = _unknown(predictions)
     for one in predictions:
         grouped.update(one.grouped_pairs)
     return tuple(
         ClassScores(
-            name=name, images=images[c], zero_shot=_ratio(before[2][c], before[0][c]),
+            name=name, images=images[c], unknown=unknown[c], zero_shot=_ratio(before[2][c], before[0][c]),
             recall=_ratio(right[c], images[c]), precision=_ratio(right[c], taken[c]),
             f1=_ratio(2 * right[c], images[c] + taken[c]), grouped_pairs=grouped[c], **rankings.get(c, {}),
         )
@@ -168,19 +179,6 @@ def named_score(score: str, predictions: Sequence[Predictions]) -> float | None:
     """A value of `evaluate.score` other than `accuracy`, over the images of all these owners together."""
     scores = macro(_by_number({c: str(c) for c in _totals(predictions)[0]}, predictions))
     return {"balanced_accuracy": scores.recall, "f1": scores.f1, "auc": scores.auc}[score]
-
-
-def thresholds(
-    score: str, classes: int, validation: Sequence[Predictions], test: Sequence[Predictions]
-) -> list[Threshold]:
-    """The threshold of each class. It stays at one half if the validation images cannot tell a better one."""
-    to_choose, to_test, found = _pooled(validation), _pooled(test), []
-    for c in range(classes):
-        edge, tested = to_choose.get(c, Histogram()).best_edge(score, classes), to_test.get(c, Histogram())
-        right, wrong = tested.above(edge)
-        recall, precision = _ratio(right, tested.above()[0]), _ratio(right, right + wrong)
-        found.append(Threshold(probability=probability(edge, classes), recall=recall, precision=precision))
-    return found
 
 
 def mean_scores(names: Sequence[str], predictions: Sequence[Predictions]) -> Scores:
@@ -222,6 +220,14 @@ def _totals(predictions: Iterable[Predictions]) -> tuple[Counter[int], Counter[i
     return images, taken, right
 
 
+def _unknown(predictions: Iterable[Predictions]) -> Counter[int]:
+    """By label, for how many images it is unknown."""
+    unknown = Counter[int]()
+    for one in predictions:
+        unknown.update({c: label.unknown for c, label in one.labels.items()})
+    return unknown
+
+
 def _units(images: float, grouped_pairs: float) -> float:
     """How many independent images these are worth, if those of a group are all right or all wrong (Kish).
 
@@ -236,13 +242,10 @@ def _ratio(part: int, whole: int) -> float | None:
 
 def _pooled(predictions: Sequence[Predictions]) -> dict[int, Histogram]:
     """The histogram of each class over all owners; none unless they count exactly the images of these owners."""
-    parts = defaultdict[int, list[Histogram]](list)
-    for one in predictions:
-        for c, histogram in one.histograms.items():
-            parts[c].append(histogram)
-    pooled = {c: Histogram.total(histograms) for c, histograms in parts.items()}
-    images, total = _totals(predictions)[0], sum(one.total for one in predictions)
-    return pooled if all(h.above() == (images[c], total - images[c]) for c, h in pooled.items()) else {}
+    pooled, total = Histogram.totals(one.histograms for one in predictions), sum(one.total for one in predictions)
+    images, unknown = _totals(predictions)[0], _unknown(predictions)
+    is_whole = all(h.above() == (images[c], total - images[c] - unknown[c]) for c, h in pooled.items())
+    return pooled if is_whole else {}
 
 
 def _rankings(predictions: Sequence[Predictions]) -> dict[int, dict[str, Any]]:
@@ -263,9 +266,9 @@ def _aucs(predictions: Iterable[Predictions]) -> Mapping[int, float]:
     """By class, the mean over owners, weighted by the number of pairs that an owner's value compares."""
     wins, pairs = defaultdict[int, float](float), Counter[int]()
     for one in predictions:
-        images, total = _totals([one])[0], one.total
+        images, unknown, total = _totals([one])[0], _unknown([one]), one.total
         for c, auc in one.auc.items():
-            compared = images[c] * (total - images[c])
+            compared = images[c] * (total - images[c] - unknown[c])
             wins[c] += auc * compared
             pairs[c] += compared
     return {c: wins[c] / count for c, count in pairs.items() if count}
@@ -279,3 +282,6 @@ def _average_precisions(predictions: Iterable[Predictions]) -> Mapping[int, floa
             sums[c] += label.average_precision * label.images
             images[c] += label.images
     return {c: min(1.0, sums[c] / count) for c, count in images.items() if count}
+
+
+keep_released_names(__name__)

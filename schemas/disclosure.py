@@ -46,7 +46,11 @@ class Disclosure:
 
 def _counts_validation(experiment: ExperimentJson) -> bool:
     evaluate = experiment.get("evaluate", {})
-    return bool(evaluate.get("thresholds") or evaluate.get("score", "accuracy") != "accuracy")
+    return bool(evaluate.get("thresholds") is True or evaluate.get("score", "accuracy") != "accuracy")
+
+
+def _has_labels(experiment: ExperimentJson) -> bool:
+    return experiment.get("objective") == "multi_label"
 
 
 def _is_unprotected(experiment: ExperimentJson) -> bool:
@@ -102,12 +106,22 @@ MATRICES = Disclosure(
     {
         "ClientResult": "predictions zero_shot_predictions personal_predictions",
         "Predictions": "cells auc images labels retrieval grouped_pairs",
-        "LabelCounts": "images taken right average_precision",
+        "LabelCounts": "images taken right average_precision unknown",
         "Retrieval": "image_to_text_1 image_to_text_5 text_to_image_1 text_to_image_5",
         "Baselines": "commonest",
     },
     when="with `evaluate.per_class`",
     is_sent=_sends_per_class,
+    is_allowed=lambda policy: policy.per_class,
+)
+RANKING = Disclosure(
+    "each owner's mean AUC over its labels, and how it compares with those of other models",
+    {
+        "metrics": "auc auc_variance zero_shot_auc",
+        "comparisons": "auc_own_images auc_other_owners auc_personal auc_earlier",
+    },
+    when="with several labels and `evaluate.per_class`",
+    is_sent=lambda experiment: _has_labels(experiment) and _sends_per_class(experiment),
     is_allowed=lambda policy: policy.per_class,
 )
 DOUBT = Disclosure(
@@ -134,6 +148,12 @@ DISCLOSURES = (
             "ClientResult": "client weight",
             "Label": "client weight",
         },
+    ),
+    Disclosure(
+        "which labels each owner records, and whether the policy has `share_lone_labels`",
+        {"Description": "recorded shares_lone_labels"},
+        when="with several labels",
+        is_sent=_has_labels,
     ),
     Disclosure(
         "the names of its domains",
@@ -168,6 +188,7 @@ DISCLOSURES = (
     RARE,
     NEAR_COPIES,
     MATRICES,
+    RANKING,
     Disclosure(
         "balanced accuracies, changes per class, and histograms of scores, which in a small set show each test image's",
         {
@@ -184,8 +205,15 @@ DISCLOSURES = (
     Disclosure(
         "confusion matrices and histograms of the validation images, which show the numbers per class too",
         {"ClientResult": "validation_predictions"},
-        when="with `evaluate.thresholds`, or an `evaluate.score` other than accuracy",
+        when="with `evaluate.thresholds: true`, or an `evaluate.score` other than accuracy",
         is_sent=lambda experiment: _counts_validation(experiment) and _sends_scores(experiment),
+        is_allowed=lambda policy: policy.allows_all_counts,
+    ),
+    Disclosure(
+        "histograms of the scores of the validation images and of each fold, which show the numbers per label too",
+        {"ClientResult": "thresholds", "ThresholdTest": "validation test"},
+        when="with `evaluate.thresholds: auto`, and never with a `min_count`",
+        is_sent=lambda experiment: experiment.get("evaluate", {}).get("thresholds") == "auto",
         is_allowed=lambda policy: policy.allows_all_counts,
     ),
     Disclosure(
@@ -211,7 +239,7 @@ DISCLOSURES = (
             "ClientResult": "encodes",
             "Label": "encodes",
             "metrics": "queries alone_overdue per_class_withheld balanced_withheld comparisons_withheld "
-            "no_shared_model",
+            "auc_withheld thresholds_withheld no_shared_model",
         },
     ),
     Disclosure(
@@ -233,7 +261,12 @@ POOL_ONLY = {
 WITHOUT_SCORES = {"ClientResult": "client private failed unreadable", "BlobRef": "key sha256 size"}
 """All that a site says of an evaluation with privacy per image or group, which must protect the test images too."""
 
-MOST_REVEALING: ExperimentJson = {"start_from": True, "use_all_labels": True, "evaluate": {"thresholds": True}}
+MOST_REVEALING: ExperimentJson = {
+    "objective": "multi_label",
+    "start_from": True,
+    "use_all_labels": True,
+    "evaluate": {"score": "auc", "thresholds": "auto"},
+}
 """An experiment that asks for everything."""
 
 

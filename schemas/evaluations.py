@@ -15,11 +15,16 @@ from quorate.schemas.class_scores import (
     class_scores,
     mean_scores,
     named_score,
-    thresholds,
 )
+from quorate.schemas.class_scores import (
+    _pooled as pooled_histograms,
+)
+from quorate.schemas.histograms import ROC_CORNER
+from quorate.schemas.names import reading
 from quorate.schemas.privacy import keeps_scores
 from quorate.schemas.report import Accuracies, HeldOut
 from quorate.schemas.run_records import Event
+from quorate.schemas.thresholds import Decisions, ThresholdTest, decisions
 
 T = TypeVar("T")
 
@@ -51,6 +56,7 @@ class Evaluations:
     keeps_scores: the run is on sites, and its privacy keeps all scores there.
     sites: all that were asked to take part; none in a site's own copy, which knows nothing of the others.
     start_differs: why version 0 is not the model that the run of `start_from` has reported; empty if it is.
+    earlier_thresholds: those of that model, by label.
     """
 
     def __init__(self, events: Iterable[Event] = ()) -> None:
@@ -73,6 +79,7 @@ class Evaluations:
         self.sites: set[str] = set()
         self.keeps_scores = False
         self.start_differs = ""
+        self.earlier_thresholds: dict[str, float] = {}
         self.last_complete = -1
         for event in events:
             self.add(event)
@@ -89,6 +96,7 @@ class Evaluations:
             self.sites.update(facts.get("sites", ()))
         if event.event == "continued":
             self.start_differs = facts.get("differs", "")
+            self.earlier_thresholds = {reading(name): p for name, p in facts.get("thresholds", {}).items()}
         if event.event in ("described", "joined"):
             self.clients |= facts["clients"]
             self.held_out |= set(facts["held_out"])
@@ -218,11 +226,32 @@ class Evaluations:
     def class_scores(self, version: int) -> tuple[ClassScores, ...]:
         """The scores of each class over the test images of all training clients; none where they are unknown."""
         classes = class_scores(self.classes, self._of_clients(version), self._zero_shot(version))
-        if not self.spec.get("thresholds"):
+        if not (classes and self.spec.get("thresholds")):
             return classes
-        validation = self._predictions(version, "validation_predictions")
-        chosen = thresholds(self.score, len(classes), validation, self._of_clients(version))
-        return tuple(c.model_copy(update={"threshold": t}) for c, t in zip(classes, chosen, strict=True))
+        chosen = zip(classes, self.decisions(version), strict=True)
+        return tuple(c.model_copy(update={"threshold": decided.scores}) for c, decided in chosen)
+
+    def decisions(self, version: int) -> list[Decisions]:
+        """What the threshold of each class gives; nothing if the model has no thresholds.
+
+        A run that only scores an earlier model takes the thresholds of that.
+        """
+        mode, names = self.spec.get("thresholds"), map(reading, self.classes)
+        earlier = {c: self.earlier_thresholds[name] for c, name in enumerate(names) if name in self.earlier_thresholds}
+        if mode == "auto":
+            score = ROC_CORNER if self.score == "accuracy" else self.score
+            return decisions(score, len(self.classes), self._threshold_tests(version), earlier)
+        if not (mode or (earlier and self.spec.get("all_images"))):
+            return []
+        validation, test = self._predictions(version, "validation_predictions"), self._of_clients(version)
+        tests = [ThresholdTest.model_construct(validation=pooled_histograms(validation), test=pooled_histograms(test))]
+        return decisions(self.score, len(self.classes), tests, {} if mode else earlier)
+
+    def _threshold_tests(self, version: int) -> list[ThresholdTest]:
+        """Each test as a sum over the tasks that have reported it."""
+        tasks = [list(map(ThresholdTest.model_validate, own)) for own in self.reported(version, "thresholds").values()]
+        places = range(max(map(len, tasks), default=1))
+        return [ThresholdTest.total(own[place] for own in tasks if place < len(own)) for place in places]
 
     def zero_shot_scores(self, version: int = 0) -> Scores:
         """The means of the class scores of the frozen backbone, for the clients that have evaluated a version."""

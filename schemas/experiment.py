@@ -125,8 +125,10 @@ class Evaluate(Frozen):
     the default is false.
     patience: stop after so many evaluations in a row without a better validation score; null never stops early.
     score: what picks the best version and the thresholds. With another one than `accuracy`, all classes count the same
-    for `alone` and `personal`. thresholds: choose on the validation images above which probability an image gets each
-    label. alone: at the end, each owner compares the result with a model of its own images alone.
+    for `alone` and `personal`. thresholds: choose above which probability an image gets each label. `true` chooses on
+    the validation images, by `score`. `auto` is for several labels, and their default with `logistic`. It also takes
+    folds, and balances sensitivity and specificity unless `score` names another goal.
+    alone: at the end, each owner compares the result with a model of its own images alone.
     personal: at the end, each owner adapts the joint model to its own images, and compares it as for `alone`.
     all_images: train nothing, and let each site score the model of `start_from` on all images that it has not learned
     from. `quorate evaluate --at SITE` sets it.
@@ -141,7 +143,7 @@ class Evaluate(Frozen):
     score: Literal["accuracy", "balanced_accuracy", "f1", "auc"] = Field(
         default="accuracy", exclude_if=lambda score: score == "accuracy"
     )
-    thresholds: bool = Field(default=False, exclude_if=operator.not_)
+    thresholds: bool | Literal["auto"] = Field(default=False, exclude_if=operator.not_)
     alone: bool = Field(default=True, exclude_if=bool)
     personal: bool = Field(default=False, exclude_if=operator.not_)
     error_rate: float | None = Field(default=None, gt=0, lt=1, exclude_if=operator.not_)
@@ -149,12 +151,12 @@ class Evaluate(Frozen):
 
     @property
     def counts_validation(self) -> bool:
-        """Whether owners report their predictions for the validation images, too."""
-        return self.thresholds or self.score != "accuracy"
+        """Whether every owner must report its predictions for the validation images, too."""
+        return self.thresholds is True or self.score != "accuracy"
 
     @model_validator(mode="after")
     def _check_combination(self) -> Self:
-        if self.counts_validation and not self.per_class:
+        if (self.counts_validation or self.thresholds) and not self.per_class:
             raise ValueError("`score` and `thresholds` need counts by class, so `per_class` must be true")
         if self.personal and not self.final:
             raise ValueError("personal models are made in the last evaluation: set `final: true` or `personal: false`")
@@ -194,7 +196,7 @@ class Experiment(Frozen):
     model: the frozen CLIP and its texts. method: what the owners train, and how the server merges it.
     use_all_labels: `logistic` learns from all images, and cross-validation tests it (docs/cross-validation.md). With
     privacy per image or group, it also trains on the validation images. Other methods ignore the key, and so do runs
-    with `evaluate.patience` or `evaluate.thresholds`, which need validation images.
+    with `evaluate.patience` or `evaluate.thresholds: true`, which need validation images.
     rounds: when a round closes. selector: whom to ask. aggregator: how many updates become one step.
     codec: how an update is compressed. transforms: steps applied to an update before compression, such as clipping.
     privacy: differential privacy per owner, image or group. secure_aggregation: hides each update from the
@@ -260,6 +262,11 @@ class Experiment(Frozen):
         return bool(self.privacy or self.secure_aggregation)
 
     @property
+    def is_logistic_on_labels(self) -> bool:
+        """Whether `logistic` learns several labels, for which it chooses thresholds by default."""
+        return self.objective == "multi_label" and self.method.name == "logistic"
+
+    @property
     def may_end_anywhere(self) -> bool:
         """Whether workers must treat each evaluation as the last one, because the run may stop right after it."""
         return bool(self.evaluate.patience or self.privacy)
@@ -267,6 +274,12 @@ class Experiment(Frozen):
     def with_all_labels(self, uses_all: bool) -> Self:
         """The experiment with this value for `use_all_labels`."""
         return self.model_copy(update={"use_all_labels": uses_all})
+
+    @field_serializer("evaluate", mode="wrap")
+    def _keep_no_thresholds(self, evaluate: Evaluate, serialise: SerializerFunctionWrapHandler) -> object:
+        """Without the key, a file that is read again would get that default."""
+        values = serialise(evaluate)
+        return {"thresholds": False} | values if self.is_logistic_on_labels else values
 
     @field_validator("secure_aggregation", mode="before")
     @classmethod
@@ -283,6 +296,8 @@ class Experiment(Frozen):
             raise ValueError("name at least one site, each once")
         if self.objective == "captions" and (self.evaluate.counts_validation or self.evaluate.personal):
             raise ValueError("captions have no classes: leave out evaluate.score, thresholds and personal")
+        if self.evaluate.thresholds == "auto" and self.objective != "multi_label":
+            raise ValueError("evaluate.thresholds: auto is for several labels per image; write true, or leave it out")
         if self.privacy and self.evaluate.thresholds:
             raise ValueError("the privacy budget does not cover evaluate.thresholds: leave it out")
         return self
@@ -292,7 +307,7 @@ class Experiment(Frozen):
         spec = self.evaluate
         if spec.all_images and (self.rounds.versions or not (self.start_from and self.sites)):
             raise ValueError("evaluate.all_images needs `sites`, `start_from` and rounds.versions: 0")
-        if spec.all_images and (spec.alone or spec.personal or spec.counts_validation):
+        if spec.all_images and (spec.alone or spec.personal or spec.counts_validation or spec.thresholds):
             raise ValueError("evaluate.all_images needs `alone: false`, and takes no personal, score or thresholds")
         return self
 
@@ -316,6 +331,7 @@ class Setting(Frozen):
     Both are null in a `describe` task, which asks for them.
     split: the part of each image, in a simulation. earlier: the run that this one starts from.
     flags: the model may have an outline of the training images. Workers of 0.8 and older cannot read that.
+    left_out_labels: labels that too few owners record for masks to hide their sums. They count as unknown everywhere.
     """
 
     experiment: StoredExperiment
@@ -324,6 +340,7 @@ class Setting(Frozen):
     split: SplitRecord | None = Field(default=None, exclude_if=lambda split: split is None)
     earlier: EarlierRun | None = Field(default=None, exclude_if=lambda earlier: earlier is None)
     flags: bool = Field(default=False, exclude_if=operator.not_)
+    left_out_labels: tuple[str, ...] = Field(default=(), exclude_if=operator.not_)
 
     @field_serializer("experiment", mode="wrap")
     def _omit_implied_defaults(self, experiment: Experiment, serialise: SerializerFunctionWrapHandler) -> object:

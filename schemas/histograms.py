@@ -1,8 +1,8 @@
 """Histograms of log-odds. Those of several owners add up, so they give scores that rank all images together."""
 
 import math
-from collections import Counter
-from collections.abc import Iterable, Iterator
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Iterator, Mapping
 from itertools import pairwise
 from typing import Annotated
 
@@ -16,6 +16,9 @@ REACH = 12
 SUREST = 12.0
 """The largest log-odds of a threshold. Probabilities in float32 cannot tell much larger ones apart."""
 
+ROC_CORNER = "roc_corner"
+"""What `evaluate.thresholds: auto` chooses by (see `Histogram.best_edge`)."""
+
 Bins = dict[Annotated[int, Field(ge=-(2**15), le=2**15)], Annotated[int, Field(gt=0, le=2**53)]]
 
 
@@ -25,7 +28,10 @@ def resolution(classes: int) -> int:
 
 
 class Histogram(Frozen):
-    """The log-odds for one class, as numbers of images by bin. own: images of the class. others: the rest."""
+    """The log-odds for one class, as numbers of images by bin. own: images of the class. others: the rest.
+
+    An image for which the class is unknown is in neither.
+    """
 
     own: Bins = {}
     others: Bins = {}
@@ -38,6 +44,15 @@ class Histogram(Frozen):
             own.update(histogram.own)
             others.update(histogram.others)
         return cls.model_construct(own=dict(own), others=dict(others))
+
+    @classmethod
+    def totals(cls, parts: Iterable[Mapping[int, "Histogram"]]) -> dict[int, "Histogram"]:
+        """The sum for each class."""
+        by_class = defaultdict[int, list[Histogram]](list)
+        for part in parts:
+            for c, histogram in part.items():
+                by_class[c].append(histogram)
+        return {c: cls.total(histograms) for c, histograms in by_class.items()}
 
     def above(self, edge: float = -math.inf) -> tuple[int, int]:
         """How many own and other images are in the bins above this one; by default all."""
@@ -64,14 +79,17 @@ class Histogram(Frozen):
     def best_edge(self, score: str, classes: int) -> int:
         """The bin above which images should get the class. It lies midway between two bins with images.
 
-        It maximises F1, or for `balanced_accuracy` and `auc` the mean of sensitivity and specificity. Of equal ones it
-        is the nearest to 0, the edge of a probability of one half.
+        It maximises F1, or for `balanced_accuracy` and `auc` the mean of sensitivity and specificity. For ROC_CORNER it
+        is the point of the ROC curve that is nearest to both being 1, which varies less if a class has few images.
+        Of equal ones it is the nearest to 0, the edge of a probability of one half.
         """
         positives, negatives = self.above()
         if not positives or not negatives:
             return 0
 
         def value(own: int, others: int) -> float:
+            if score == ROC_CORNER:
+                return -math.hypot(1 - own / positives, others / negatives)
             if score in ("balanced_accuracy", "auc"):
                 return own * negatives - others * positives
             return 2 * own / (positives + own + others)
@@ -94,6 +112,12 @@ class Histogram(Frozen):
 def probability(edge: int, classes: int) -> float:
     """The probability at the upper edge of a bin."""
     return 1 / (1 + math.exp(-_log_odds(edge, classes)))
+
+
+def edge_at(threshold: float, classes: int) -> int:
+    """The bin whose upper edge is nearest to a probability."""
+    threshold = min(1 - 1e-15, max(1e-300, threshold))
+    return round(resolution(classes) * math.asinh(math.log(threshold / (1 - threshold))))
 
 
 def _log_odds(edge: int, classes: int) -> float:

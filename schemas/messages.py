@@ -12,12 +12,13 @@ from pydantic import BaseModel, Field, SecretStr, StringConstraints, ValidationE
 
 from quorate.old_paths import keep_released_names
 from quorate.schemas._doubt import Margins, PooledDoubt
-from quorate.schemas._paired import Asked, Paired
+from quorate.schemas._paired import BY_AUC, Asked, Paired
 from quorate.schemas.base import WIRE, Frozen, Label, Name, Sha256, Shown, Wire
 from quorate.schemas.benefit import Baselines
 from quorate.schemas.class_scores import ClassNumber, Predictions
 from quorate.schemas.privacy import Protection
-from quorate.schemas.splits import SplitChanges, SplitRecord
+from quorate.schemas.splits import FOLDS, SplitChanges, SplitRecord
+from quorate.schemas.thresholds import ThresholdTest
 
 Kind = Literal["describe", "init", "encode", "train", "evaluate", "merge"]
 STARTING = ("describe", "init", "encode")
@@ -200,6 +201,7 @@ class ClientResult(Frozen):
     class_changes: by class, version 0 and this one, for all clients of the task; only the first client has them.
     doubt: what calibrates the model and sets its flags, for all clients of the task; only the first client has it.
     margins: with `evaluate.error_rate`, of the client's test images.
+    thresholds: with `evaluate.thresholds: auto`, for all clients of the task; only the first client has them.
     """
 
     client: Name
@@ -221,6 +223,7 @@ class ClientResult(Frozen):
     own_model: BlobRef | None = Field(default=None, exclude_if=operator.not_)
     doubt: PooledDoubt | None = Field(default=None, exclude_if=operator.not_)
     margins: Margins | None = Field(default=None, exclude_if=operator.not_)
+    thresholds: tuple[ThresholdTest, ...] = Field(default=(), max_length=1 + FOLDS, exclude_if=operator.not_)
 
 
 class Manifest(Frozen):
@@ -269,13 +272,19 @@ def to_loop(message: Manifest | TaskFailure, sender: str | None = None) -> str:
     """
     new: dict[str, Any] = {}
     of_results: dict[str, Any] = {}
+    unknown = {"labels": {"__all__": {"unknown"}}}
+    if not _is_since(sender, 19):
+        counts = ("predictions", "zero_shot_predictions", "validation_predictions", "personal_predictions")
+        of_results = dict.fromkeys(counts, unknown)
+        of_results["comparisons"] = set(BY_AUC.values())
     if not _is_since(sender, 10):
         of_results["doubt"] = {"repeats": True, "validation": {"grouped_pairs"}, "test": {"grouped_pairs"}}
     if not _is_since(sender, 9):
         of_results |= {"doubt": True, "margins": True}
     is_before_0_3 = sender == "" or (sender or "").startswith("0.2.")
     if not _is_since(sender, 8):
-        of_results |= {"comparisons": True, "class_changes": True, "own_model": True, "predictions": {"grouped_pairs"}}
+        of_results |= {"comparisons": True, "class_changes": True, "own_model": True}
+        of_results["predictions"] = {"grouped_pairs": True, **unknown}
     if is_before_0_3 or sender == "0.3.0":
         of_results |= {"predictions": True, "zero_shot_predictions": True, "baselines": True}
     elif sender == f"0.3.0{REVISION}":
@@ -330,6 +339,8 @@ class Description(Frozen):
     split: of the pool only; the run moves it into its setting. split_changes: since the run that this one starts from.
     stacks: of the pool only, if tasks have several clients: its workers know `Task.stacked`.
     flags: the workers know `Setting.flags`.
+    recorded: with several labels, those that each client knows for some training images. A client without an entry
+    knows all, because it lists labels. Workers before 0.19 send None. shares_lone_labels: as in the site's policy.
     """
 
     site: Name | None = None
@@ -343,6 +354,8 @@ class Description(Frozen):
     split_changes: SplitChanges | None = Field(default=None, exclude_if=lambda changes: changes is None)
     stacks: bool = Field(default=False, exclude_if=operator.not_)
     flags: bool = Field(default=False, exclude_if=operator.not_)
+    recorded: dict[Name, tuple[Label, ...]] | None = Field(default=None, exclude_if=lambda recorded: recorded is None)
+    shares_lone_labels: bool = Field(default=False, exclude_if=operator.not_)
 
 
 class Rejected(Frozen):

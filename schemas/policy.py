@@ -22,6 +22,8 @@ class Policy(Frozen):
     inner_blocks: whether runs may have `model.inner_blocks`, whose sums show more of the images.
     cross_validation: whether runs may get sums for each fold. If not, or with a `min_count`, the site keeps its
     validation and test images out of the training, and the other sites cross-validate without it.
+    share_lone_labels: a run with masks may learn a label that fewer than `rounds.floor` owners record. The masks then
+    hide this site's sums for that label among fewer owners, or not at all.
     """
 
     methods: tuple[Shown, ...] | None = None
@@ -36,6 +38,7 @@ class Policy(Frozen):
     share_own_model: bool = False
     inner_blocks: bool = True
     cross_validation: bool = True
+    share_lone_labels: bool = False
 
     @model_validator(mode="after")
     def _check_epsilon(self) -> Self:
@@ -67,6 +70,7 @@ class Policy(Frozen):
     def lines(self) -> list[str]:
         """The policy in a few short lines for its owner."""
         shared = ["a model of this site's images alone may go to other sites"] if self.share_own_model else []
+        shared += ["masks need not hide the sums of labels that few owners record"] if self.share_lone_labels else []
         return [*(list(self._rules()) or ["any run is allowed"]), *shared]
 
     def _rules(self) -> Iterator[str]:

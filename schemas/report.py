@@ -14,6 +14,7 @@ from quorate.schemas.benefit import Benefit, Change
 from quorate.schemas.class_scores import Cell, ClassScores, Scores
 from quorate.schemas.objective import StoredObjective
 from quorate.schemas.privacy import PrivacySpent
+from quorate.schemas.ranking import Ranking
 from quorate.schemas.run_records import LedgerEntry
 
 Accuracy = float | None
@@ -104,6 +105,7 @@ class Report(Frozen):
     virtual_seconds: float | None = Field(None, description="virtual seconds; null for a run on the wall clock")
     objective: StoredObjective = Field("single_label", description="decides what accuracy means (docs/labels.md)")
     accuracy: Accuracies
+    ranking: Ranking | None = Field(None, exclude_if=operator.not_, description="with several labels: the AUC")
     missing: tuple[Absence, ...] = Field((), exclude_if=operator.not_, description="who missed versions or scores")
     cross_validated: tuple[Name, ...] = Field(
         (),

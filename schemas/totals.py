@@ -11,6 +11,8 @@ INCOMPLETE = {
     "alone_overdue": "{} had no time to fit a model alone or a personal one: raise rounds.deadline_s",
     "per_class_withheld": "the scores per class leave out {}, whose site's policy withholds them",
     "comparisons_withheld": "the verdict leaves out {} with fewer groups to test on than the site's min_count",
+    "auc_withheld": "the owners' AUCs and the verdict leave out {}, whose site's policy withholds them",
+    "thresholds_withheld": "the thresholds are chosen and tested without some sites, whose policies withhold that",
 }
 """Warnings, by the fact with which an owner says that its evaluation lacks something."""
 

@@ -261,7 +261,7 @@ def main(
     if site is not None and data is not None:
         from quorate.workers.execution.site import _with_classes, claimed, site_secret  # noqa: PLC0415
 
-        checked, classes = _with_classes(data, site, settings.cache)
+        checked, classes, objective = _with_classes(data, site, settings.cache)
         Ledger(checked.private).check()
         claim = claimed(state, site, checked.data, site_secret(checked.private))
     process = Process(node or default_node(site, data), site, data.absolute() if data else None)
@@ -278,7 +278,7 @@ def main(
         process.send_event("worker-online")  # the relay takes a claim without events for that of an older worker
     with claim:
         if site and process.is_confined:  # only with the claim is it clear that these are the site's data
-            announce_classes(settings.state_url, site, checked, classes)
+            announce_classes(settings.state_url, site, checked, classes, objective)
         return run_worker(app, name=process.node, queue=queue(site), processes=concurrency or max(1, len(gpus)))
 
 

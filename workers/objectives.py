@@ -4,6 +4,7 @@ The models stay as they are. They get other texts, and `Examples.y` has another 
 
 - multi_label: the K classes are followed by a neutral text, the prompt without a name. The log-odds of a class are its
   logit minus the neutral one, so each class is judged by itself, also before any training. y: bool (N, K).
+  If some labels of an owner are unknown, its y is int8 instead, with PRESENT, ABSENT and UNKNOWN.
 - captions: the texts are the D unit vectors, so the logits are the image's embedding times the logit scale.
   y: float32 (N, D + 1), the unit feature of the caption and a checksum of its words. The checksum keeps captions apart
   that the backbone cannot distinguish, which would otherwise count as found.
@@ -16,6 +17,7 @@ import torch
 from torch.nn import functional
 
 from quorate.schemas.experiment import Experiment
+from quorate.schemas.objective import PRESENT, UNKNOWN
 from quorate.workers.data.features import Features
 
 NEUTRAL = ""
@@ -41,9 +43,10 @@ def log_odds(logits: torch.Tensor) -> torch.Tensor:
 
 
 def loss(logits: torch.Tensor, y: torch.Tensor) -> torch.Tensor:
-    """The mean loss per image: binary cross-entropy summed over the classes, or CLIP's symmetric InfoNCE."""
-    if y.dtype == torch.bool:
-        return functional.binary_cross_entropy_with_logits(log_odds(logits), y.float(), reduction="sum") / len(y)
+    """The mean loss per image: binary cross-entropy summed over the known labels, or CLIP's symmetric InfoNCE."""
+    if not y.is_floating_point():
+        has, is_known = (y == PRESENT).float(), (y != UNKNOWN).float()
+        return functional.binary_cross_entropy_with_logits(log_odds(logits), has, is_known, reduction="sum") / len(y)
     pairs = logits @ y[:, :-1].T
     return -(pairs.log_softmax(dim=1) + pairs.log_softmax(dim=0)).diagonal().mean() / 2
 
@@ -51,15 +54,16 @@ def loss(logits: torch.Tensor, y: torch.Tensor) -> torch.Tensor:
 def is_right(logits: torch.Tensor, y: torch.Tensor) -> torch.Tensor:
     """Of each image, whether the likeliest class or caption is one of its own: bool (N,).
 
-    An image without labels is right if it gets none.
+    An image without labels is right if it gets none. Unknown labels are passed over.
     """
     if not len(y):
         return y.new_zeros(0, dtype=torch.bool)
     if y.dim() == 1:
         return logits.argmax(dim=1) == y
-    if y.dtype == torch.bool:
-        odds, likeliest = log_odds(logits).max(dim=1)
-        return torch.where(y.any(dim=1), y.gather(1, likeliest[:, None])[:, 0], odds <= 0)
+    if not y.is_floating_point():
+        odds, likeliest = log_odds(logits).masked_fill(y == UNKNOWN, -math.inf).max(dim=1)
+        has = y == PRESENT
+        return torch.where(has.any(dim=1), has.gather(1, likeliest[:, None])[:, 0], odds <= 0)
     return retrieval_ranks(logits, y)[0].to(y.device) == 1
 
 

@@ -2,6 +2,8 @@
 
 import torch
 
+from quorate.schemas.objective import PRESENT
+
 RARE = 0.5
 
 
@@ -22,12 +24,13 @@ def rare_classes(labels: torch.Tensor, share: float = RARE) -> torch.Tensor:
 def balanced_weights(y: torch.Tensor) -> torch.Tensor:
     """A weight for each image, so that all classes that occur count the same: float64 (N,) on the CPU, with sum 1.
 
-    y: int64 (N,), or bool (N, K) for several labels; images without a label then count as one more class.
+    y: int64 (N,), or (N, K) for several labels; images without a label then count as one more class.
     """
     y = y.cpu()
     if y.dim() == 1:
         weights = 1 / class_counts(y).double()[y]
     else:
-        labels = torch.cat([y, ~y.any(dim=1, keepdim=True)], dim=1).double()
+        has = y == PRESENT
+        labels = torch.cat([has, ~has.any(dim=1, keepdim=True)], dim=1).double()
         weights = (labels / labels.sum(dim=0).clamp(min=1)).sum(dim=1)
     return weights / weights.sum()

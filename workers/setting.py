@@ -59,6 +59,7 @@ class Setting:
     statistics: with `model.inner_blocks`, the length of each vector of statistics that follows the embedding in a
     feature. It is only for methods with the trait of that name.
     _flags: the model may have an outline of the training images, which all workers of the run can read.
+    left_out_labels: labels of the data that count as unknown everywhere, because masks would not hide their sums.
     """
 
     experiment: experiment.Experiment
@@ -73,6 +74,7 @@ class Setting:
     backbones: Callable[[Choice], Features] | None = None
     statistics: tuple[int, ...] = ()
     _flags: bool = False
+    left_out_labels: tuple[str, ...] = ()
 
     def with_backbone(self, backbone: Choice | None) -> "Setting":
         """The same classes with another backbone; None keeps this one. `model.fit` holds for it. Raises ConfigError."""
@@ -84,7 +86,8 @@ class Setting:
         features, model = self.backbones(backbone), self.experiment.model.model_copy(update=changes)
         changed = self.experiment.model_copy(update={"model": model})
         agreed = experiment.Setting(experiment=changed, classes=self.classes, fingerprint=features.backbone.fingerprint)
-        return agree(agreed, features, self.backbones).to(self.texts.device)
+        other = agree(agreed, features, self.backbones).to(self.texts.device)
+        return replace(other, left_out_labels=self.left_out_labels)
 
     def to(self, device: torch.device) -> "Setting":
         """The setting with the class texts on a device. The models of `Method.restore` are then there, too."""
@@ -120,6 +123,7 @@ def agree(
         backbones=backbones or partial(_features, features.cache.folder),
         statistics=inner_blocks(features.backbone).statistics if agreed.experiment.model.inner_blocks else (),
         _flags=agreed.flags,
+        left_out_labels=agreed.left_out_labels,
     )
 
 

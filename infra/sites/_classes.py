@@ -12,6 +12,7 @@ from quorate.infra.access.permissions import inbox
 from quorate.infra.redis_state import client
 from quorate.infra.settings import REDIS, Settings
 from quorate.schemas.base import Label
+from quorate.schemas.objective import Objective
 
 CLASSES = "@classes"
 """The inbox for them. No run has an @ in its name."""
@@ -24,29 +25,46 @@ NAMES = TypeAdapter(tuple[Label, ...])
 log = structlog.get_logger()
 
 
-def announce(url: str, site: str, names: bytes) -> None:
+def announce(url: str, site: str, names: bytes, objective: Objective = "single_label") -> None:
     """Replace the announcement of a site, if Redis answers. names: a list in JSON."""
     try:
         with client(url, retries=1) as state:
-            state.xadd(inbox(site, CLASSES), {"names": names}, maxlen=1, approximate=False)
+            state.xadd(inbox(site, CLASSES), {"names": names, "objective": objective}, maxlen=1, approximate=False)
     except redis.RedisError as e:  # a run asks for the classes anyway
         log.warning("classes were not announced", error=type(e).__name__)
 
 
 def announced(settings: Settings, sites: Iterable[str]) -> dict[str, tuple[str, ...]]:
     """The classes of those sites that have announced some; none if Redis does not answer."""
+    return {site: names for site, fields in _latest(settings, sites).items() if (names := _names(fields))}
+
+
+def announced_objective(settings: Settings, sites: Iterable[str]) -> Objective:
+    """Several labels if a site has announced them. The default is one class per image."""
+    objectives = {fields.get("objective") for fields in _latest(settings, sites).values()}
+    return "multi_label" if "multi_label" in objectives else "single_label"
+
+
+def _latest(settings: Settings, sites: Iterable[str]) -> dict[str, dict[str, str]]:
     if urlsplit(settings.state).scheme not in REDIS:
         return {}
     try:
         with client(settings.state_url, retries=0) as state:
-            return {site: names for site in sites if (names := _read(state, site))}
+            return {site: _read(state, site) for site in sites}
     except redis.RedisError:
         return {}
 
 
-def _read(state: Any, site: str) -> tuple[str, ...]:
+def _read(state: Any, site: str) -> dict[str, str]:
     try:
         entries = state.xrevrange(inbox(site, CLASSES), count=1)
-        return NAMES.validate_json(entries[0][1].get("names", "")[:LONGEST]) if entries else ()
-    except (ValidationError, UnicodeError, redis.ResponseError):
+    except (UnicodeError, redis.ResponseError):
+        return {}
+    return dict(entries[0][1]) if entries else {}
+
+
+def _names(fields: dict[str, str]) -> tuple[str, ...]:
+    try:
+        return NAMES.validate_json(fields.get("names", "")[:LONGEST])
+    except ValidationError:
         return ()

@@ -9,7 +9,7 @@ from quorate.infra.access.key_folder import KeyFolder
 from quorate.infra.access.keyring import Member
 from quorate.infra.settings import Settings
 from quorate.infra.site_access import keyed_settings
-from quorate.infra.sites._classes import announced
+from quorate.infra.sites._classes import announced, announced_objective
 from quorate.orchestrator.api.findings import Findings
 from quorate.orchestrator.cli.site_checks import check_sites
 from quorate.orchestrator.discovery.show.joint_experiment import MASKS_FROM, PER_IMAGE, joint_experiment
@@ -35,7 +35,13 @@ def write_experiment(target: Path, backbone: str | None, method: str | None = No
     no_masks = _why_no_masks(environment, joined, len(sites))
     classes = {name for names in announced(environment, set(sites)).values() for name in names}
     text, experiment = joint_experiment(
-        run_name(target), sites, backbone, masks=not no_masks, classes=len(classes), method=method or "logistic"
+        run_name(target),
+        sites,
+        backbone,
+        masks=not no_masks,
+        classes=len(classes),
+        method=method or "logistic",
+        objective=announced_objective(environment, sites),
     )
     if method:
         plan(experiment)  # refuses a method that does not go with sites or masks
@@ -63,7 +69,8 @@ def _notes(experiment: Experiment, no_masks: str, left_out: list[str]) -> Iterat
         model = str(repo).partition("@")[0]
         yield f"backbone {model}: each site downloads it, or needs a copy from `quorate weights`"
     yield f"updates are not masked, because {no_masks}" if no_masks else "updates are masked"
-    cure = "remove the # before `privacy`" if experiment.method.name in PER_IMAGE else "see `quorate list privacy`"
+    has_line = experiment.method.name in PER_IMAGE and experiment.objective == "single_label"
+    cure = "remove the # before `privacy`" if has_line else "see `quorate list privacy`"
     yield f"the sums show whether an image was trained on, and its label; to limit that, {cure}"
     findings = Findings(quiet=True)
     check_sites(experiment, findings)

@@ -84,7 +84,7 @@ def _first_warnings(plan: Plan, descriptions: Collection[Description]) -> Iterat
     classes = _site_classes(descriptions).get("site_classes", {})
     yield from lone_class_warnings(classes, plan.experiment.model.classes)
     older = [found.site or "the pool" for found in descriptions if not found.flags]
-    if older and plan.method._has_outline and not plan.experiment.privacy:
+    if older and plan.has_outline and not plan.experiment.privacy:
         yield f"this model cannot flag unfamiliar images: a new run needs Quorate 0.9 or later at {', '.join(older)}"
 
 

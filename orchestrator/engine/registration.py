@@ -17,7 +17,7 @@ from quorate.old_paths import keep_released_names
 from quorate.orchestrator.engine.decision_log import DecisionLog
 from quorate.orchestrator.engine.events import site_facts
 from quorate.orchestrator.engine.run_state import RunState
-from quorate.orchestrator.experiment import fold_rules
+from quorate.orchestrator.experiment import fold_rules, label_rules
 from quorate.orchestrator.storage import keys
 from quorate.schemas._site_classes import unknown_class
 from quorate.schemas.decisions import Joined, Postponed
@@ -63,8 +63,13 @@ class Registration:
         if isinstance(found, str):
             return self._join(task, None, found)
         agreed = self._agreed()
-        refused = objection(found, commit.descriptions, fingerprint=agreed.fingerprint, classes=agreed.classes or ())
-        refused = refused or fold_rules.against_late_site(agreed.experiment, found)
+        classes = (*(agreed.classes or ()), *agreed.left_out_labels)
+        refused = (
+            objection(found, commit.descriptions, fingerprint=agreed.fingerprint, classes=classes)
+            or label_rules.against_worker(agreed.experiment, found)
+            or label_rules.against_late_site(agreed, commit.descriptions, found)
+            or fold_rules.against_late_site(agreed.experiment, found)
+        )
         self._join(task, None if refused else found, refused)
 
     def fail(self, failure: TaskFailure) -> None:
@@ -147,6 +152,8 @@ def refusal(message: str) -> str:
     for words, cure in CURES_OF_OLD_WORKERS.items():
         if message.startswith(words):
             return f"its worker is too old for the backbone's parameters: upgrade it, or {cure}"
+    if message.startswith("the setting is not understood: experiment.evaluate.thresholds"):
+        return label_rules.OLD_WORKER
     if not message.startswith(("the setting is not understood: unknown key", "open_clip: unknown key")):
         return message
     run = f"Quorate {__version__}"

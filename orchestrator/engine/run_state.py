@@ -12,6 +12,7 @@ from quorate.orchestrator.engine import groups, validation
 from quorate.orchestrator.engine.ledger import Ledger
 from quorate.orchestrator.engine.round_rule import Progress
 from quorate.orchestrator.engine.task_state import TaskState
+from quorate.orchestrator.experiment.label_rules import exposed_labels
 from quorate.orchestrator.storage.cleanup import Garbage
 from quorate.orchestrator.storage.journal import Journal
 from quorate.schemas.decisions import Asked, Closed
@@ -28,6 +29,7 @@ class RunState(TaskState):
     least: fewest clients whose updates the aggregator can work with.
     once_per_version: a client has at most one update in each version. trains: the method makes versions after 0.
     joint_start: version 1 waits for all clients, as long as it has retries, and only its clients go on (`increments`).
+    is_masked: the run has secure aggregation.
     commit: the last one; its descriptions also name the sites that have joined since.
     model: the tensors of the open version. model_blobs: where the models lie that tasks may start from, by version and
     group. latest: the last counted update of each client, for aggregators and methods that need it.
@@ -48,6 +50,7 @@ class RunState(TaskState):
     trains: bool = True
     once_per_version: bool = False
     joint_start: bool = False
+    is_masked: bool = field(default=False, kw_only=True)
     commit: Commit = field(init=False, repr=False, compare=False)
     model: State = field(default_factory=lambda: State({}), repr=False, compare=False)
     model_blobs: dict[int, dict[str, BlobRef]] = field(default_factory=dict, compare=False)
@@ -124,8 +127,17 @@ class RunState(TaskState):
     def fewest_clients(self, group: str = ALL) -> int:
         """Of how many clients the round needs updates, even if fewer could be asked."""
         if self.joint_start and not self.version and self.rounds[group].retries < self.spec.retries:
-            return max(self.least, len(self.willing_clients(group)))
-        return max(self.least, self.round_numbers(group).floor) if self.refused else self.least
+            least = max(self.least, len(self.willing_clients(group)))
+        else:
+            least = max(self.least, self.round_numbers(group).floor) if self.refused else self.least
+        return max(least, len(self.accepted_clients()) + 1) if self._would_expose_labels() else least
+
+    def _would_expose_labels(self) -> bool:
+        """Whether too few of the accepted clients record some label that the run learns (see `label_rules`)."""
+        sites = self.commit.descriptions
+        if not (self.is_masked and any(site.recorded for site in sites)):
+            return False
+        return not exposed_labels(sites, self.least, self.accepted_clients()) <= exposed_labels(sites, self.least)
 
     def has_missed_start(self, client: str) -> bool:
         """Whether a client may not train, because it has no update in version 1."""

@@ -22,7 +22,7 @@ from quorate.orchestrator.engine.registration import (
     read_description,
 )
 from quorate.orchestrator.engine.startup_tasks import StartupTasks
-from quorate.orchestrator.experiment import _earlier_classes, fold_rules, starting_model
+from quorate.orchestrator.experiment import _earlier_classes, fold_rules, label_rules, starting_model
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.experiment.preflight import needs_all_sites
 from quorate.orchestrator.experiment.privacy_rules import privacy_warnings
@@ -36,6 +36,7 @@ from quorate.schemas.base import canonical
 from quorate.schemas.errors import BlobCorrupt, BlobExists, BlobMissing, CodecError, ConfigError, RunFailed
 from quorate.schemas.experiment import Setting
 from quorate.schemas.messages import ALL, BlobRef, Description, Manifest
+from quorate.schemas.names import unknown_names
 from quorate.schemas.objective import FEWEST_CLASSES
 from quorate.schemas.run_records import Commit, Event, OpenTask
 from quorate.schemas.splits import EarlierRun
@@ -87,7 +88,7 @@ class Startup:
             missing=sorted(task.site or "pool" for task in self.missing), **adapters(self.plan.method, clients),
             **digests(setting.split), **_site_classes(descriptions),
         )  # fmt: skip
-        for reason in _first_warnings(self.plan, descriptions):
+        for reason in (*label_rules.warnings(setting), *_first_warnings(self.plan, descriptions)):
             self.journal.record("warned", self.clock.now(), 0, reason=reason)
         ref = self.commits.put_setting(canonical(setting))
         state = self.start_from(self.init(ref, descriptions), setting)
@@ -231,13 +232,17 @@ class Startup:
         least = FEWEST_CLASSES[experiment.objective]
         with self._failing_the_run():
             classes = starting_model.classes_of(experiment, classes_of(descriptions)) if least else ()
+            left_out = label_rules.left_out(experiment, descriptions, classes)
+            earlier_classes = starting_model.read(experiment.start_from).facts.classes if experiment.start_from else ()
+        classes = tuple(name for name in classes if name not in unknown_names(left_out, earlier_classes))
         if len(classes) < least:
             raise RunFailed(f"run {self.run}: the sites have {len(classes)} class, at least {least} are needed")
         split, earlier = (None, self._earlier) if experiment.sites else (descriptions[0].split, None)
-        flags = self.plan.method._has_outline and all(d.flags for d in descriptions)
+        flags = self.plan.has_outline and all(d.flags for d in descriptions)
         return Setting(
-            experiment=experiment, classes=classes, fingerprint=prints[0], split=split, earlier=earlier, flags=flags
-        )
+            experiment=experiment, classes=classes, fingerprint=prints[0], split=split, earlier=earlier, flags=flags,
+            left_out_labels=left_out,
+        )  # fmt: skip
 
     def init(self, setting: BlobRef, descriptions: tuple[Description, ...]) -> State:
         """Version 0: the tensors of each group and its clients. A worker makes it because workers have the backbone."""
@@ -302,6 +307,8 @@ class Startup:
         experiment, method = agreed.experiment, self.plan.method
         if differs := starting_model._why_another_model(state, adapter, experiment, method):
             facts["differs"] = differs
+        if adapter.facts.thresholds and experiment.objective == "multi_label":
+            facts["thresholds"] = dict(zip(adapter.facts.classes, adapter.facts.thresholds, strict=True))
         self.journal.record("continued", self.clock.now(), 0, **facts, ancestors=_lineage.recorded(path, adapter.facts))
         for reason in (
             *starting_model.warnings(adapter, experiment.seed, method, experiment.model.prompts),
@@ -351,7 +358,8 @@ class Startup:
         """The description in the answer of a site, or why it cannot take part."""
         if isinstance(answer, str):
             return answer
-        return read_description(self.runtime.blobs, task, answer.outputs["description"])  # its key was checked
+        found = read_description(self.runtime.blobs, task, answer.outputs["description"])  # its key was checked
+        return found if isinstance(found, str) else label_rules.against_worker(self.plan.experiment, found) or found
 
     def _read_state(self, manifest: Manifest) -> tuple[Tensors, dict[str, str]]:
         blob = manifest.outputs["state"]

@@ -12,6 +12,7 @@ from quorate.infra.blobs import BlobStore
 from quorate.orchestrator.storage import keys, personal_models
 from quorate.schemas.errors import BlobCorrupt, BlobMissing, CodecError
 from quorate.schemas.messages import OWN, BlobRef, ClientResult, Description, Rejected, Split
+from quorate.schemas.ranking import AUC, AUC_VARIANCE, ZERO_SHOT_AUC
 from quorate.schemas.run_records import OpenTask
 from quorate.workers.pipeline import Codec, open_update
 from quorate.workers.tensors import Tensors, is_finite, norm, size
@@ -72,7 +73,7 @@ def mismatch_with_task(result: ClientResult, task: OpenTask, run: str) -> Reject
 
 def implausible(result: ClientResult) -> str:
     """Why the scores of an evaluation cannot be true; empty if they can."""
-    shares = ("accuracy", "zero_shot", "tail", "tail_zero_shot", "validation")
+    shares = ("accuracy", "zero_shot", "tail", "tail_zero_shot", "validation", AUC, AUC_VARIANCE, ZERO_SHOT_AUC)
     wrong = [name for name in shares if not 0 <= result.metrics.get(name, 0) <= 1]
     if wrong:
         return f"{wrong[0]} is not between 0 and 1"

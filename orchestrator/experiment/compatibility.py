@@ -25,7 +25,8 @@ def _objective(plan: Plan) -> Iterator[str]:
     """Rules about several labels and captions."""
     e, name = plan.experiment, plan.experiment.method.name
     if e.objective not in plan.method.traits.objectives:
-        yield f"method {name} cannot learn from {IN_WORDS[e.objective]}; use another one, such as fedavg or fedclip"
+        others = "logistic, fedavg or fedclip" if e.objective == "multi_label" else "fedavg or fedclip"
+        yield f"method {name} cannot learn from {IN_WORDS[e.objective]}; use another one, such as {others}"
     if e.objective == "captions" and plan.method.learns_words:
         yield f"method {name} learns a prompt for class names, but captions have none; use fedavg with another adapter"
     if e.objective == "captions" and e.method.params.get("class_weight") == "balanced":
@@ -37,7 +38,8 @@ def _objective(plan: Plan) -> Iterator[str]:
     if e.use_all_labels and not can_use_all_labels(e, plan.method.traits):
         yield f"method {name} cannot use all labels in this experiment; leave out use_all_labels"
     if e.evaluate.error_rate and not plan.method._is_calibrated(e.objective):
-        yield "evaluate.error_rate needs one class per image and one model for all owners; use method logistic"
+        cure = "use method logistic" if e.objective == "single_label" else "leave it out"
+        yield f"evaluate.error_rate needs one class per image and one model for all owners; {cure}"
     if e.evaluate.error_rate and not e.sites and (e.privacy or not e.evaluate.per_class):
         cause = "privacy" if e.privacy else "evaluate.per_class: false"
         yield f"evaluate.error_rate needs counts that owners do not send with {cause}; leave out one of the two"

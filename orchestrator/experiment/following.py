@@ -47,9 +47,17 @@ def following_unit(experiment: Experiment) -> Experiment:
 def can_use_all_labels(experiment: Experiment, traits: Traits) -> bool:
     """Whether the method can, and nothing else in the experiment needs the validation images."""
     spec, privacy = experiment.evaluate, experiment.privacy
-    if spec.patience or spec.thresholds or spec.all_images or experiment.defaults == "0.3":
+    if spec.patience or spec.thresholds is True or spec.all_images or experiment.defaults == "0.3":
         return False
     return privacy.is_per_unit and traits.clips and not spec.error_rate if privacy else traits.cross_validates
+
+
+def with_thresholds(experiment: Experiment) -> Experiment:
+    """With `evaluate.thresholds: auto` where that is the default. At one half, a model finds almost no rare label."""
+    spec = experiment.evaluate
+    if not experiment.is_logistic_on_labels or experiment.privacy or spec.all_images or not spec.per_class:
+        return experiment
+    return experiment.model_copy(update={"evaluate": with_default(spec, "thresholds", "auto")})
 
 
 def fitting_rounds(experiment: Experiment, traits: Traits, aggregator: Aggregator, is_chosen: IsChosen) -> Rounds:

@@ -17,6 +17,7 @@ from quorate.orchestrator.experiment.following import (
     fitting_rounds,
     following_unit,
     with_protected_quorum,
+    with_thresholds,
 )
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.experiment.plugin_list import FAMILIES
@@ -78,7 +79,8 @@ def parse_experiment(document: Document, folder: Path) -> Experiment:
         experiment = experiment.model_copy(update={"data": data})
     start = Path.cwd() if "start_from" in changed else folder
     experiment = _with_private_counts(_with_inspection(_with_start(with_params(experiment, parsed), start)))
-    return _with_shared_tasks(_following_plugins(following_unit(_with_owner_ids(experiment)), changed))
+    experiment = with_thresholds(following_unit(_with_owner_ids(experiment)))
+    return _with_shared_tasks(_following_plugins(experiment, changed))
 
 
 def normalised(experiment: Experiment) -> Experiment:

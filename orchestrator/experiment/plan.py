@@ -37,6 +37,11 @@ class Plan:
         return self.experiment.rounds.floor if self.experiment.is_protected else self.aggregator.least
 
     @property
+    def has_outline(self) -> bool:
+        """Whether the model can have an outline of the training images. Only one class per image has flags."""
+        return self.method._has_outline and self.experiment.objective == "single_label"
+
+    @property
     def warnings(self) -> list[str]:
         """A warning if the backbone is `tiny` only because the experiment names none, and the data are not its own."""
         model, data = self.experiment.model, self.experiment.data

@@ -8,6 +8,7 @@ from math import ceil, sqrt
 
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.schemas.experiment import Experiment
+from quorate.schemas.objective import IN_WORDS
 from quorate.workers.local import LocalMethod
 from quorate.workers.method import Method
 from quorate.workers.orchestrator_plugins import Selector
@@ -73,7 +74,13 @@ def _needless_noise(e: Experiment) -> Iterator[str]:
 
 def _per_unit(plan: Plan, unit: str) -> Iterator[str]:
     e = plan.experiment
-    if not plan.method.traits.clips:
+    traits = plan.method.traits
+    if e.objective != "single_label" and not (traits.clips and e.objective in traits.objectives):
+        yield (
+            f"privacy per {unit} does not take {IN_WORDS[e.objective]}; use method fedavg with privacy.unit: client, "
+            "or secure_aggregation without privacy"
+        )
+    if not traits.clips:
         yield f"privacy per {unit} needs a method that clips each {unit}, which {e.method.name} does not; use logistic"
     if e.start_from:
         yield f"privacy per {unit} covers neither an earlier model nor its split; leave out start_from"
@@ -84,7 +91,8 @@ def _only_sums(plan: Plan, premise: str) -> Iterator[str]:
     needs_only_sums = e.privacy.is_per_unit if e.privacy else traits.incremental
     needs = "" if needs_only_sums else _beyond_the_sum(plan.method)
     if needs and e.privacy and (traits.clips or plan.method.per_unit):
-        yield f"{premise}, but method {e.method.name} {needs}; use privacy.unit: image, or a method such as fedavg"
+        per_image = "privacy.unit: image, or " if e.objective == "single_label" else ""
+        yield f"{premise}, but method {e.method.name} {needs}; use {per_image}a method such as fedavg"
     elif needs:
         yield f"{premise}, but method {e.method.name} {needs}; use another method, such as fedclip or fedavg"
     if e.aggregator.name != "mean":

@@ -1,13 +1,17 @@
-"""Confidence intervals: of a mean over seeds (needs scipy, in the extra `report`), and of a counted share."""
+"""Confidence intervals: of a mean over seeds, of a counted share, and of an AUC."""
 
 from collections.abc import Sequence
 from math import sqrt
 from statistics import NormalDist, fmean, stdev
 
+from quorate.schemas import _scored
 from quorate.schemas.class_scores import _units
 from quorate.schemas.comparison import Estimate
 
 LEVEL = 0.95
+
+EDGE = 1e-9
+"""How close to 0 and 1 a bound of an AUC is looked for."""
 
 
 def mean_interval(values: Sequence[float]) -> Estimate:
@@ -43,3 +47,33 @@ def _grouped_wilson(share: float, images: float, grouped_pairs: float) -> tuple[
     """Wilson's interval for a share of images, of which so many pairs belong to one patient or other group."""
     units = _units(images, grouped_pairs)
     return wilson(round(share * images) / images * units if images else 0.0, units)
+
+
+def share_interval(hits: float, images: float, grouped_pairs: float) -> _scored.Estimate | None:
+    """Return a share with the interval of `_grouped_wilson`; None without images."""
+    if images <= 0:
+        return None
+    value = min(1.0, max(0.0, hits / images))  # the counts come from workers
+    low, high = _grouped_wilson(value, images, grouped_pairs)
+    return _scored.Estimate(value=value, low=low, high=high)
+
+
+def auc_interval(value: float, m: float, n: float, observed: float = 0.0) -> _scored.Estimate:
+    """An AUC of m independent images with the class and n without it. observed: its variance, if that is known.
+
+    This is the score interval of Newcombe (Statistics in Medicine 25, 2006), widened if `observed` is larger.
+    """
+    from scipy.optimize import brentq  # noqa: PLC0415 (slow to import)
+
+    def assumed(area: float) -> float:
+        spread = 1 + ((m + n) / 2 - 1) * ((1 - area) / (2 - area) + area / (1 + area))
+        return area * (1 - area) * spread / (m * n)
+
+    factor = max(1.0, observed / assumed(value)) if 0 < value < 1 else 1.0
+
+    def excess(area: float) -> float:
+        return abs(area - value) - NormalDist().inv_cdf((1 + LEVEL) / 2) * sqrt(factor * assumed(area))
+
+    inside = min(1 - EDGE, max(EDGE, value))
+    low, high = (float(brentq(excess, inside, end)) if value != end else end for end in (0.0, 1.0))
+    return _scored.Estimate(value=value, low=low, high=high)

@@ -6,6 +6,7 @@ from typing import Any
 
 from quorate.orchestrator.reports import absences
 from quorate.orchestrator.reports._trust import trust_at
+from quorate.orchestrator.reports.ranking import ranking_at
 from quorate.schemas import events as kinds
 from quorate.schemas._questions import Answers
 from quorate.schemas._reliability import ReportedDoubt
@@ -77,6 +78,7 @@ def scores_at(evaluations: Evaluations, version: int) -> dict[str, Any]:
     return {
         "version": version,
         "accuracy": evaluations.report(version),
+        "ranking": ranking_at(evaluations, version),
         "cross_validated": evaluations.cross_validated,
         "benefit": answers.benefit(),
         "not_compared": answers.why_not_compared(),

@@ -1,6 +1,6 @@
 """Released functions that the product no longer calls. Their former modules still offer them."""
 
-from collections.abc import Collection
+from collections.abc import Collection, Sequence
 from pathlib import Path
 
 from quorate.orchestrator.engine.registration import CheckedDescriptions
@@ -10,12 +10,14 @@ from quorate.orchestrator.reports.plain_text import _findings
 from quorate.orchestrator.storage import model_lookup
 from quorate.orchestrator.storage.run_folder import best_in, find_folder
 from quorate.orchestrator.storage.snapshots import Snapshot
+from quorate.schemas.class_scores import Predictions, Threshold, _pooled
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.messages import Task, _is_since
 from quorate.schemas.privacy import Enrolment
 from quorate.schemas.report import Report
 from quorate.schemas.splits import SplitRecord
+from quorate.schemas.thresholds import ThresholdTest, decisions
 from quorate.workers.linear.model_tensors import ModelTensors
 from quorate.workers.tensors import Tensors
 
@@ -78,3 +80,11 @@ def against_all_labels(experiment: Experiment, found: CheckedDescriptions, class
 def on_embedding(tensors: Tensors) -> Tensors:
     """The tensors of the model that the same method has without `model.inner_blocks`, and without an outline."""
     return ModelTensors(tensors).on_embedding()
+
+
+def thresholds(
+    score: str, classes: int, validation: Sequence[Predictions], test: Sequence[Predictions]
+) -> list[Threshold]:
+    """The threshold of each class. It stays at one half if the validation images cannot tell a better one."""
+    tests = [ThresholdTest(validation=_pooled(validation), test=_pooled(test))]
+    return [decided.scores for decided in decisions(score, classes, tests)]

@@ -1,6 +1,7 @@
 """Which of several labels each image has, which it lacks, and which are unknown."""
 
 from collections.abc import Sequence
+from itertools import compress
 
 import numpy as np
 import numpy.typing as npt
@@ -23,3 +24,10 @@ def label_matrix(images: Images, labels: Sequence[str]) -> LabelMatrix:
         for row, names in enumerate(names_by_image):
             matrix[row, [columns[name] for name in map(reading, names) if name in columns]] = value
     return matrix
+
+
+def recorded_labels(images: Images) -> tuple[str, ...] | None:
+    """Return the labels that are known for some of the images; None if all are, also those of other owners."""
+    labels = sorted({*images.classes, *images.recorded})
+    is_known = (label_matrix(images, labels) != UNKNOWN).any(axis=0)
+    return tuple(compress(labels, is_known)) if images.recorded or not is_known.all() else None

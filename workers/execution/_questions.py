@@ -107,7 +107,8 @@ class Questions:
         if not self._has_shared_model:
             self._note(client, "no_shared_model")
         elif others:
-            self._answer(client, {"other_owners": self._alone(client).against_others(others)})
+            alone = self._alone(client)
+            self._answer(client, {"other_owners": alone.against_others(others), **alone.against_others_by_auc(others)})
 
     def _receive(self, host: str) -> None:
         """Download the models of other sites. host: any client here, whose features they must fit."""

@@ -1,7 +1,7 @@
 """Compares the joint model with what an owner has alone, on the same images. Everything here is on the CPU."""
 
 import math
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 
 import torch
@@ -13,8 +13,9 @@ from quorate.schemas.benefit import Baselines
 from quorate.schemas.class_scores import Predictions
 from quorate.workers.execution._pairing import grouped_pairs
 from quorate.workers.execution.owner_scores import Evaluation, Scored, Turn
+from quorate.workers.execution.ranking import mean_auc
 from quorate.workers.execution.resources import select
-from quorate.workers.linear.own_model import Head, OwnModel, fit_alone, image_weights, indicators
+from quorate.workers.linear.own_model import Head, OwnModel, fit_alone, image_weights, indicators, known
 from quorate.workers.linear.personal_model import PersonalModel, adapt
 from quorate.workers.method import Examples
 from quorate.workers.objectives import log_odds
@@ -55,7 +56,8 @@ class Alone:
     def personal_on_all_folds(self, heads: Sequence[Head], *, balanced: bool, cached: bool) -> Tensors:
         """The personal model that an owner keeps after cross-validation. heads: the own model of each fold."""
         parts, tested = self.joint.owner.parts, self.joint.test
-        own = OwnModel(self.fit(self.joint.kept, balanced=balanced).head, self.scored(heads).logits)
+        left_out = _scores(self.scored(heads).logits, tested.y)
+        own = OwnModel(self.fit(self.joint.kept, balanced=balanced).head, left_out)
         turn = Turn(parts.with_turn(parts.tested, parts.test), tested, self.joint.kept.test)
         return self.personal(turn, own, balanced=balanced, cached=cached)
 
@@ -73,25 +75,35 @@ class Alone:
 
     def against_others(self, others: Sequence[Sequence[Sequence[Head]]]) -> Paired:
         """The answer to the third question. others: of each other owner, the kinds of its model."""
-        right = torch.stack([self.scored(self._best_of(kinds)).right for kinds in others]).double().mean(dim=0)
+        right = torch.stack([self.scored(self._best_of(kinds, _right)).right for kinds in others]).double().mean(dim=0)
         return self.joint.paired(right, self.joint.test.right).model_copy(update={"models": len(others)})
 
-    def _best_of(self, kinds: Sequence[Sequence[Head]]) -> list[Head]:
-        """For each turn, the head of the kind that gets most of its validation images right; else of the first kind.
+    def against_others_by_auc(self, others: Sequence[Sequence[Sequence[Head]]]) -> dict[Asked, Paired]:
+        """The same by mean AUCs, if the images have several labels."""
+        if self.joint.test.y.dim() == 1:
+            return {}
+        models = [self.scored(self._best_of(kinds, _ranked)) for kinds in others]
+        answers = self.joint.by_auc("other_owners", models, self.joint.test)
+        return {asked: pair.model_copy(update={"models": len(others)}) for asked, pair in answers.items()}
+
+    def _best_of(self, kinds: Sequence[Sequence[Head]], merit: Callable[[Scored], float]) -> list[Head]:
+        """For each turn, the head of the kind with the most merit on its validation images; else of the first kind.
 
         kinds: each is a head for each turn, or one for all.
         """
         best = []
         for number, turn in enumerate(self.joint.tests):
             val, heads = select(self.features, turn.parts.val), [kind[number % len(kind)] for kind in kinds]
-            right = [float(_scored(head(val.x), val.y).right.sum()) if len(val) else 0.0 for head in heads]
-            best.append(heads[right.index(max(right))])
+            merits = [merit(_scored(head(val.x), val.y)) if len(val) else 0.0 for head in heads]
+            best.append(heads[merits.index(max(merits))])
         return best
 
     def answer(self, heads: Sequence[Head], *, balanced: bool) -> dict[Asked, Paired]:
         """The answer to the first or the second question. heads: the own model of each turn."""
-        pair = self.joint.paired(self.scored(heads).right, self.joint.test.right, balanced=balanced)
-        return {"equal_classes" if balanced else "own_images": pair}
+        alone, joint = self.scored(heads), self.joint
+        asked: Asked = "equal_classes" if balanced else "own_images"
+        pair = joint.paired(alone.right, joint.test.right, balanced=balanced)
+        return {asked: pair, **joint.by_auc(asked, [alone], joint.test)}
 
     def _test(self, turn: Turn) -> torch.Tensor:
         return select(self.features, turn.parts.test).x
@@ -137,15 +149,24 @@ def compare(
     if personal:
         models["personal"] = alone.blended(personal)
     if spec.per_class:
-        counts = indicators(found.train, len(heads[0].bias)).sum(dim=0)
-        models["commonest"] = _scored((counts - len(found.train) / 2).expand(len(found.test.y), -1), found.test.y)
+        counts = indicators(found.train, len(heads[0].bias)).sum(dim=0) - known(found.train).sum(dim=0) / 2
+        models["commonest"] = _scored(counts.expand(len(found.test.y), -1), found.test.y)
     gained = found.paired(models["alone"].right, models.get("personal", found.test).right, balanced=balanced)
     answers = alone.answer(heads, balanced=balanced)
     if personal:
-        answers["personal"] = gained
+        answers |= {"personal": gained, **found.by_auc("personal", [models["alone"]], models["personal"])}
     predictions = models["personal"].predictions if personal and spec.per_class else None
     baselines = _baselines(models, image_weights(found.test.y, balanced), gained.variance)
     return Comparison(baselines, kept, predictions, answers, heads)
+
+
+def _right(model: Scored) -> float:
+    return float(model.right.sum())
+
+
+def _ranked(model: Scored) -> float:
+    found = mean_auc(log_odds(model.logits), model.y, model.unit_numbers)
+    return found.value if found else 0.0
 
 
 def _baselines(models: dict[str, Scored], weights: torch.Tensor, variance: float) -> Baselines:

@@ -23,6 +23,7 @@ from quorate.workers.data.lazy_images import images_used
 from quorate.workers.data.owners import Owner, Owners
 from quorate.workers.data.train_test_split import Parts
 from quorate.workers.device import CPU
+from quorate.workers.execution import threshold_tests
 from quorate.workers.execution._certifying import choosing_places
 from quorate.workers.execution._copy_search import CopySearch
 from quorate.workers.execution._doubt_sums import with_doubt
@@ -139,6 +140,7 @@ class ClientTask:
         with one_thread():
             if first := next(iter(clients), None):
                 results[first] = pooled(results[first], list(clients.values()), self.setting.experiment.evaluate)
+                results[first] = self._with_thresholds(results[first], clients)
             if self._measures_doubt:
                 results |= with_doubt(results, clients, self._owners, self.setting.experiment)
             self._compare(clients, results)
@@ -292,6 +294,12 @@ class ClientTask:
             zero_shot_predictions=before.predictions if counted and before else None,
         )  # fmt: skip
         return result, found
+
+    def _with_thresholds(self, result: ClientResult, clients: dict[str, Evaluation]) -> ClientResult:
+        if self.setting.experiment.evaluate.thresholds != "auto":
+            return result
+        tests = [threshold_tests.of_owner(self._scorer, self._examples(c.owner)[0], c) for c in clients.values()]
+        return result.model_copy(update={"thresholds": threshold_tests.summed(tests)})
 
     def _compare(self, clients: dict[str, Evaluation], results: dict[str, ClientResult]) -> None:
         """Add to the results what the verdict needs, and the personal models."""

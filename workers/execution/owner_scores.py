@@ -8,14 +8,17 @@ from typing import Any
 
 import torch
 
-from quorate.schemas._paired import Asked, Paired, of_folds
+from quorate.schemas._paired import BY_AUC, FOLD_FACTOR, Asked, Paired, of_folds
 from quorate.schemas.class_scores import Predictions
 from quorate.schemas.experiment import Evaluate
 from quorate.schemas.messages import ClientResult
+from quorate.schemas.objective import PRESENT
+from quorate.schemas.ranking import AUC, AUC_VARIANCE, ZERO_SHOT_AUC
 from quorate.workers.data.owners import Owner
 from quorate.workers.data.train_test_split import Parts
 from quorate.workers.execution._pairing import grouped_pairs, paired
 from quorate.workers.execution.predictions import count_predictions, histograms
+from quorate.workers.execution.ranking import MeanAuc, mean_auc, mean_of_models, paired_auc
 from quorate.workers.linear.own_model import image_weights
 from quorate.workers.objectives import is_right, log_odds
 from quorate.workers.rare_classes import rare_classes
@@ -112,6 +115,21 @@ class Evaluation:
         """The pair with a variance that also holds if folds were tested."""
         return of_folds(pair) if self.turns[1:] else pair
 
+    def mean_auc(self, model: Scored | None) -> MeanAuc | None:
+        """That of a model on the test images; None unless they have several labels, and one can be ranked."""
+        y = self.test.y
+        if model is None or y.dim() == 1 or y.is_floating_point() or not len(y):
+            return None
+        folds = torch.arange(len(self.tests)).repeat_interleave(torch.tensor([len(t.test.y) for t in self.tests]))
+        return mean_auc(log_odds(model.logits), y, self.test.unit_numbers, folds)
+
+    def by_auc(self, asked: Asked, before: Sequence[Scored], after: Scored) -> dict[Asked, Paired]:
+        """The answer by mean AUCs, if the question has one. before: models whose mean is compared with `after`."""
+        if asked not in BY_AUC or (ranked := self.mean_auc(after)) is None:
+            return {}
+        others = mean_of_models(list(filter(None, map(self.mean_auc, before))))
+        return {BY_AUC[asked]: self.widened(paired_auc(others, ranked))}
+
     @property
     def _validation(self) -> Scored:
         return self.val if self._choosing is None else self.val._take(self._choosing)
@@ -125,13 +143,22 @@ class Evaluation:
         images = {"examples": float(len(tail)), "tail_examples": float(tail.sum())}
         if pairs := grouped_pairs(self.test.unit_numbers):
             images["grouped_pairs"] = float(pairs)
-        return {name: float(values.mean()) for name, values in right.items()} | images
+        return {name: float(values.mean()) for name, values in right.items()} | images | self._ranking()
+
+    def _ranking(self) -> dict[str, float]:
+        if (ranked := self.mean_auc(self.test)) is None:
+            return {}
+        variance = (FOLD_FACTOR if self.turns[1:] else 1) * ranked.variance
+        found = {AUC: round(ranked.value, 9), AUC_VARIANCE: min(1.0, variance)}
+        before = self.mean_auc(self.zero_shot)
+        return found | ({ZERO_SHOT_AUC: round(before.value, 9)} if before else {})
 
     def change(self) -> dict[Asked, Paired]:
         """The comparison with version 0, if there is one."""
         if not (self.earlier and len(self.test.y)):
             return {}
-        return {"earlier": self.paired(self.earlier.right, self.test.right)}
+        pair = self.paired(self.earlier.right, self.test.right)
+        return {"earlier": pair, **self.by_auc("earlier", [self.earlier], self.test)}
 
 
 def pooled(result: ClientResult, clients: Sequence[Evaluation], spec: Evaluate) -> ClientResult:
@@ -145,7 +172,7 @@ def pooled(result: ClientResult, clients: Sequence[Evaluation], spec: Evaluate) 
         widest = max(clients, key=lambda client: len(client.turns))
         sums["class_changes"] = {c: widest.widened(pair) for c, pair in _class_changes(earlier, after).items()}
     if spec.counts_validation and (val := joined([c._validation for c in clients])):
-        ranks = spec.thresholds or spec.score == "auc"
+        ranks = spec.thresholds is True or spec.score == "auc"
         sums["validation_predictions"] = count_predictions(val.logits, val.y, with_histograms=ranks)
     return result.model_copy(update=sums)
 
@@ -164,8 +191,8 @@ def _classes(y: torch.Tensor) -> Iterator[tuple[int, torch.Tensor]]:
     """The classes that have images, each with a mask of these. Captions have none."""
     if y.dim() == 1:
         yield from ((c, y == c) for c in sorted(set(y.tolist())))
-    elif y.dtype == torch.bool:
-        yield from ((c, has) for c, has in enumerate(y.T) if has.any())
+    elif not y.is_floating_point():
+        yield from ((c, has) for c, has in enumerate(y.T == PRESENT) if has.any())
 
 
 def joined(parts: Sequence[Scored | None]) -> Scored | None:

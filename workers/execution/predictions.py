@@ -8,6 +8,8 @@ from torch.nn import functional
 
 from quorate.schemas.class_scores import LabelCounts, Predictions, Retrieval
 from quorate.schemas.histograms import REACH, Histogram, resolution
+from quorate.schemas.objective import ABSENT, PRESENT, UNKNOWN
+from quorate.workers.execution.ranking import ranked_pairs
 from quorate.workers.objectives import log_odds, retrieval_ranks
 
 COMPARISONS = 2**22
@@ -29,15 +31,20 @@ def count_predictions(logits: torch.Tensor, y: torch.Tensor, *, with_histograms:
     return Predictions(cells=tuple((*cell, n) for cell, n in cells), auc=auc, histograms=bins)
 
 
-def histograms(logits: torch.Tensor, y: torch.Tensor) -> dict[int, Histogram]:
-    """The histogram of each class, also of those that no image has. The tensors are on the CPU."""
+def histograms(logits: torch.Tensor, y: torch.Tensor, bins_per_unit: int | None = None) -> dict[int, Histogram]:
+    """The histogram of each class, also of those that no image has. The tensors are on the CPU.
+
+    bins_per_unit: fill only about so many of the bins, to keep the histograms small.
+    """
     classes = (logits if y.dim() == 1 else y).shape[1]
     steps, rows = resolution(classes), max(1, COMPARISONS // classes)
+    width = max(1, steps // (bins_per_unit or steps))
     counts = torch.zeros(classes, 2, 2 * REACH * steps + 1, dtype=torch.int64)
     for part in zip(torch.split(logits, rows), torch.split(y, rows), strict=True):
         odds, has = _one_vs_rest(*part)
-        bins = (odds.asinh().clamp(-REACH, REACH) * steps).ceil().long() + REACH * steps
-        counts.index_put_((torch.arange(classes), has.long(), bins), torch.tensor(1), accumulate=True)
+        bins = ((odds.asinh() * steps / width).ceil() * width).clamp(-REACH * steps, REACH * steps).long()
+        places = (torch.arange(classes), (has == PRESENT).long(), bins + REACH * steps)
+        counts.index_put_(places, (has != UNKNOWN).long(), accumulate=True)
 
     def filled(row: torch.Tensor) -> dict[int, int]:
         at = row.nonzero()[:, 0]
@@ -47,7 +54,7 @@ def histograms(logits: torch.Tensor, y: torch.Tensor) -> dict[int, Histogram]:
 
 
 def _one_vs_rest(logits: torch.Tensor, y: torch.Tensor) -> tuple[torch.Tensor, torch.Tensor]:
-    """For each image and class its log-odds, and whether the image has it: float64 and bool (N, K).
+    """For each image and class its log-odds in float64, and whether the image has it, as for several labels.
 
     Log-odds rank images as probabilities do, but those of a confident model are all rounded to 1.
     """
@@ -63,32 +70,27 @@ def _one_vs_rest(logits: torch.Tensor, y: torch.Tensor) -> tuple[torch.Tensor, t
 
 
 def _auc(odds: torch.Tensor, has: torch.Tensor) -> dict[int, float]:
-    """The AUC of each class that some images have and others do not, rounded to four digits.
-
-    It is the Mann-Whitney statistic: of all pairs of an image of the class and another image, the share in which the
-    first has the higher odds. Equal odds count as half a pair (Hanley and McNeil, The meaning and use of the area under
-    a ROC curve, 1982).
-    """
-    pairs = has.sum(dim=0) * (~has).sum(dim=0)
+    """The AUC of each class that some images have and others do not, rounded to four digits."""
+    wins, pairs = (counts.sum(dim=0) for counts in ranked_pairs(odds, has))
     known = pairs.nonzero()[:, 0]
-    odds, has = odds.T[known].contiguous(), has.T[known]
-    others = odds.masked_fill(has, math.inf).sort().values
-    half_wins = torch.searchsorted(others, odds) + torch.searchsorted(others, odds, right=True)
-    auc = (half_wins * has).sum(dim=1).double() / (2 * pairs[known])
+    auc = wins[known] / pairs[known]
     return dict(zip(known.tolist(), auc.round(decimals=4).tolist(), strict=True))
 
 
 def _of_labels(odds: torch.Tensor, y: torch.Tensor) -> dict[int, LabelCounts]:
-    """Each class is a binary decision. odds: (N, K), log-odds. y: bool (N, K)."""
+    """Each class is a binary decision. odds: (N, K), log-odds. y: (N, K)."""
     labels = {}
     for c, (scores, has) in enumerate(zip(odds.T, y.T, strict=True)):
-        own, others = scores[has].sort().values, scores[~has].sort().values
+        own, others = scores[has == PRESENT].sort().values, scores[has == ABSENT].sort().values
         below = torch.searchsorted(others, own)
         hits = len(own) - torch.searchsorted(own, own)  # with each image of the class as the threshold
         precision = float((hits / (hits + len(others) - below)).mean()) if len(own) else 0.0
-        taken, right = int((scores > 0).sum()), int((own > 0).sum())
-        if len(own) or taken:
-            labels[c] = LabelCounts(images=len(own), taken=taken, right=right, average_precision=round(precision, 4))
+        right, unknown = int((own > 0).sum()), len(has) - len(own) - len(others)
+        taken = right + int((others > 0).sum())
+        if len(own) or taken or unknown:
+            labels[c] = LabelCounts(
+                images=len(own), taken=taken, right=right, average_precision=round(precision, 4), unknown=unknown
+            )
     return labels
 
 

@@ -254,7 +254,7 @@ class Resources:
 
     def _labels_of(self, setting: Setting, owner: Owner) -> torch.Tensor:
         """The owner's labels as indices into the classes of the run, or as `targets` makes them. Raises DataError."""
-        key = (setting.fingerprint, *setting.classes)
+        key = (setting.fingerprint, *setting.classes, *setting.left_out_labels)
         known, labels = self._labels.get(owner, (None, torch.zeros(0)))
         if known != key:
             features = self.features(setting.experiment.model.backbone)

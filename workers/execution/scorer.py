@@ -47,8 +47,12 @@ class Scorer:
 
     def tested(self, owner: Owner, examples: Examples) -> Scored:
         """The logits for all images that an owner tests on, each from the model that has not learned from it."""
-        folds = (self.logits(self._without(k), examples, part) for k, part in enumerate(owner.parts.test_folds))
-        return joined(list(folds)) or self.logits(self._without(), examples, owner.parts.test)
+        folds = [self.left_out(owner, examples, fold) for fold in range(len(owner.parts.test_folds))]
+        return joined(folds) or self.logits(self._without(), examples, owner.parts.test)
+
+    def left_out(self, owner: Owner, examples: Examples, fold: int, folds: tuple[int, ...] = ()) -> Scored:
+        """The logits for a fold, from the model that leaves it out. folds: all that it leaves out, if these are two."""
+        return self.logits(self._without(*folds or (fold,)), examples, owner.parts.folds[fold])
 
     def turns(self, owner: Owner, examples: Examples, test: Scored) -> Iterator[Turn]:
         """The turns of `Evaluation`; none for an owner with a plain split. test: the model on the test part."""

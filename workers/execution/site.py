@@ -23,8 +23,10 @@ from quorate.infra.state import StateStore, claim_name
 from quorate.schemas.base import Choice, canonical
 from quorate.schemas.errors import ConfigError, DataError, StoreError
 from quorate.schemas.experiment import Data, SiteData
+from quorate.schemas.objective import Objective
 from quorate.schemas.policy import Policy
 from quorate.schemas.validation_errors import suggestion
+from quorate.workers.data.label_matrix import recorded_labels
 from quorate.workers.data.owners import Owners, read_owners
 from quorate.workers.execution.heartbeat import repeating
 from quorate.workers.governance.site_file import parse_site
@@ -81,14 +83,21 @@ def check_site(path: Path, name: str, cache: Path) -> SiteData:
     return _with_classes(path, name, cache)[0]
 
 
-def _with_classes(path: Path, name: str, cache: Path) -> tuple[SiteData, tuple[str, ...]]:
-    """As `check_site`, with the classes of the data."""
+def _with_classes(path: Path, name: str, cache: Path) -> tuple[SiteData, tuple[str, ...], Objective]:
+    """As `check_site`, with the classes and the objective of the data."""
     site = read_site(path)
     try:
-        return site, read_owners(site.data, seed=0, cache=cache, site=name).classes
+        owners = read_owners(site.data, seed=0, cache=cache, site=name)
+        return site, owners.classes, owners.objective
     except DataError as e:
         e.message = f"site {name}: {e.message}"
         raise
+
+
+def recorded_by_client(owners: Owners) -> dict[str, tuple[str, ...]]:
+    """Return `Description.recorded`."""
+    found = {name: recorded_labels(owner.images.take(owner.parts.train)) for name, owner in owners.clients.items()}
+    return {name: labels for name, labels in found.items() if labels is not None}
 
 
 def shared_domains(owners: Owners, site: SiteData | None) -> dict[str, tuple[str, ...]]:

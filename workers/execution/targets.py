@@ -10,10 +10,12 @@ from torch.nn import functional
 
 from quorate.schemas.base import canonical, digest
 from quorate.schemas.errors import DataError
-from quorate.schemas.names import reading
+from quorate.schemas.names import reading, unknown_names
+from quorate.schemas.objective import UNKNOWN
 from quorate.workers.data.encoding_progress import EncodingRate, Step, report
 from quorate.workers.data.features import Features
 from quorate.workers.data.images import Images
+from quorate.workers.data.label_matrix import label_matrix
 from quorate.workers.setting import Setting
 
 CHUNK = 32
@@ -24,18 +26,16 @@ def targets(images: Images, setting: Setting, features: Features) -> torch.Tenso
     """A row for each image, as `quorate.workers.objectives` describes it. Raises DataError."""
     if images.objective == "captions":
         return caption_rows(images.texts, features)
-    return _label_rows(images.texts, setting.classes[:-1])
+    return _label_rows(images, setting)
 
 
-def _label_rows(labels: Sequence[Sequence[str]], classes: Sequence[str]) -> torch.Tensor:
-    index = {reading(name): i for i, name in enumerate(classes)}
-    rows = np.zeros((len(labels), len(classes)), dtype=bool)
-    for row, names in zip(rows, labels, strict=True):
-        for name in names:
-            if reading(name) not in index:
-                raise DataError(f"the run has no class {name!r}")
-            row[index[reading(name)]] = True
-    return torch.from_numpy(rows)
+def _label_rows(images: Images, setting: Setting) -> torch.Tensor:
+    classes, left_out = setting.classes[:-1], setting.left_out_labels
+    if foreign := unknown_names(set().union(*images.texts), (*classes, *left_out)):
+        raise DataError(f"the run has no class {foreign[0]!r}")
+    rows = label_matrix(images, classes)
+    rows[:, [name in left_out for name in classes]] = UNKNOWN
+    return torch.from_numpy(rows if (rows == UNKNOWN).any() else rows.astype(bool))
 
 
 def caption_rows(captions: Sequence[Sequence[str]], features: Features) -> torch.Tensor:

@@ -51,7 +51,7 @@ from quorate.workers.execution.merge_inputs import client_models
 from quorate.workers.execution.needed_features import needs_of
 from quorate.workers.execution.private_state import PrivateBlobs, PrivateFiles, PrivateStore
 from quorate.workers.execution.resources import Resources
-from quorate.workers.execution.site import Site, shared_domains
+from quorate.workers.execution.site import Site, recorded_by_client, shared_domains
 from quorate.workers.execution.site_result import keep_result, split_of
 from quorate.workers.governance.black_box_queries import queries_announced_to
 from quorate.workers.governance.gate import Gate
@@ -297,6 +297,7 @@ class Worker:
             training = [name for name, owner in owners.clients.items() if len(owner.parts.train)]
             self._gate.admit_owners((owners.clients | owners.held_out).values(), training)
         encode_before_joining(task, owners, self._resources)
+        has_labels = experiment.objective == "multi_label" and _is_since(sender, 19)
         description = Description(
             site=self.site.name if self.site else None,
             clients={name: split_of(owner) for name, owner in owners.clients.items()},
@@ -309,6 +310,8 @@ class Worker:
             split_changes=changes,
             stacks=not self.site and experiment.rounds.clients_per_task > 1 and _is_since(sender, 7),
             flags=_is_since(sender, 9),
+            recorded=recorded_by_client(owners) if has_labels else None,
+            shares_lone_labels=bool(has_labels and self.site and self.site.data.policy.share_lone_labels),
         )
         uploaded, _ = self._blobs.upload(task.outputs["description"], canonical(self._allowed(description)))
         return TaskOutput(outputs={"description": uploaded})

@@ -6,6 +6,7 @@ from datetime import UTC, datetime
 from quorate.infra.sites._classes import NAMES, announce
 from quorate.schemas.base import digest
 from quorate.schemas.experiment import SiteData
+from quorate.schemas.objective import Objective
 from quorate.schemas.policy import Policy
 from quorate.schemas.site_records import SentRecord
 from quorate.workers.governance.ledger import Ledger
@@ -23,14 +24,20 @@ def is_announcing(policy: Policy) -> bool:
     return allows_runs and policy.allows_all_counts and not policy.approve
 
 
-def announce_classes(url: str, name: str, site: SiteData, classes: Sequence[str]) -> None:
-    """Send the names, or else an empty list, which withdraws earlier ones. Raises LedgerError."""
+def announce_classes(
+    url: str, name: str, site: SiteData, classes: Sequence[str], objective: Objective = "single_label"
+) -> None:
+    """Send the names, and whether an image has several of them; or else an empty list, which withdraws them.
+
+    Raises LedgerError.
+    """
     names = tuple(classes) if is_announcing(site.policy) else ()
     sent = NAMES.dump_json(names)
+    several = {"objective": objective} if names and objective == "multi_label" else {}
     if names:
         record = SentRecord(
             time=datetime.now(UTC), run=RUN, what="description", to="stream", bytes=len(sent), sha256=digest(sent),
-            content={"classes": list(names)},
+            content={"classes": list(names), **several},
         )  # fmt: skip
         Ledger(site.private).append(record)
-    announce(url, name, sent)
+    announce(url, name, sent, **several)

@@ -74,7 +74,10 @@ class Gate:
             raise Refused("this site no longer allows cross-validation", hint="start a new run")
         privacy = self._experiment.privacy  # with noise per unit, only a refusal would show that a class is small
         is_hidden = bool(self._experiment.secure_aggregation or (privacy and privacy.is_per_unit))
-        refusals.raise_first(refusals.of_counts(self.site.policy, owners, masked=is_hidden))
+        counts_absent = self._experiment.is_logistic_on_labels
+        refusals.raise_first(
+            refusals.of_counts(self.site.policy, owners, masked=is_hidden, counts_absent=counts_absent)
+        )
 
     def allowed_part(self, message: Message) -> Message:
         """The part of a message about the current task that may leave."""

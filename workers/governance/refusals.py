@@ -4,6 +4,7 @@ The reasons are made of the policy and the experiment, and of no data. The hints
 """
 
 from collections.abc import Iterable, Iterator
+from itertools import chain
 from math import fsum
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -14,9 +15,11 @@ from quorate.schemas.base import Choice
 from quorate.schemas.errors import Refused
 from quorate.schemas.experiment import Experiment, SiteData
 from quorate.schemas.messages import Task
+from quorate.schemas.objective import ABSENT, UNKNOWN
 from quorate.schemas.policy import Policy
 from quorate.schemas.privacy import Enrolment
 from quorate.schemas.validation_errors import shorten
+from quorate.workers.data.label_matrix import label_matrix
 from quorate.workers.governance.ledger import Charges
 
 if TYPE_CHECKING:
@@ -82,17 +85,30 @@ def of_clients(site: SiteData, clients: Iterable[str]) -> Iterator[Refused]:
             yield Refused(f"site.yaml has no token for {client}", hint=f"quorate key-holder enrol {client}")
 
 
-def of_counts(policy: Policy, owners: Iterable["Owner"], *, masked: bool) -> Iterator[Refused]:
-    """Numbers of images that a run needs exactly, so the site can neither round nor withhold them."""
+def of_counts(
+    policy: Policy, owners: Iterable["Owner"], *, masked: bool, counts_absent: bool = False
+) -> Iterator[Refused]:
+    """Numbers of images that a run needs exactly, so the site can neither round nor withhold them.
+
+    counts_absent: an update also shows how many images lack each label, and so for how many it is unknown.
+    """
     rule = f"this site reports no count below {policy.min_count}"
     for owner in owners if policy.min_count > 1 else ():
         parts = {"training": owner.parts.train, "validation": owner.parts.val, "test": owner.parts.test}
         for name, part in parts.items():
             if policy.is_too_few(len(part)):
                 yield Refused(f"{rule}, and one of its owners has fewer {name} images")
-        if not masked and any(map(policy.is_too_few, owner.images.take(owner.parts.train).class_counts())):
+        if not masked and any(map(policy.is_too_few, _class_counts(owner, counts_absent=counts_absent))):
             hint = "set secure_aggregation: true in the experiment"
             yield Refused(f"{rule}, but an unmasked update could show that of a small class", hint=hint)
+
+
+def _class_counts(owner: "Owner", *, counts_absent: bool) -> Iterator[int]:
+    images = owner.images.take(owner.parts.train)
+    yield from images.class_counts()
+    if counts_absent:
+        matrix = label_matrix(images, sorted({*images.classes, *images.recorded}))
+        yield from chain(*((matrix == value).sum(axis=0) for value in (ABSENT, UNKNOWN)))
 
 
 def _of_enrolment(enrolment: Enrolment, task: Task, experiment: Experiment) -> Iterator[Refused]:

@@ -14,6 +14,7 @@ from quorate.schemas.disclosure import MOST_REVEALING, Disclosure, ExperimentJso
 from quorate.schemas.messages import ClientResult, Description, Manifest, TaskFailure
 from quorate.schemas.policy import Policy
 from quorate.schemas.privacy import keeps_scores
+from quorate.schemas.ranking import AUC
 
 Message = TypeVar("Message", Description, Manifest, TaskFailure)
 
@@ -68,6 +69,7 @@ def _rows_with_small_counts(result: ClientResult, policy: Policy) -> list[Disclo
         (disclosure.RARE, [rare, images - rare]),
         (disclosure.NEAR_COPIES, [found, searched - found]),
         (disclosure.MATRICES, [count for matrix in _matrices(result) for count in _cells(matrix)]),
+        (disclosure.RANKING, [_groups(result), *_sides(result.predictions)]),
         (disclosure.COMPARISONS, [_groups(result)]),  # every interval shows about how many groups there are
     )
     return [row for row, counts in shown if any(map(policy.is_too_few, counts))]
@@ -80,6 +82,10 @@ def _notes(result: ClientResult, sent: ClientResult, policy: Policy) -> dict[str
         notes[WITHHELD] = 1.0
     if "equal_classes" in result.comparisons and "equal_classes" not in sent.comparisons:
         notes["balanced_withheld"] = 1.0
+    if AUC in result.metrics and AUC not in sent.metrics:
+        notes["auc_withheld"] = 1.0
+    if result.thresholds and not sent.thresholds:
+        notes["thresholds_withheld"] = 1.0
     if policy.is_too_few(_groups(result)):
         images = result.metrics["examples"]
         notes |= {"grouped_pairs": images * (images - 1) / 2, "comparisons_withheld": 1.0}
@@ -96,11 +102,20 @@ def _matrices(result: ClientResult) -> list[Predictions]:
     return [found for name in PER_CLASS if (found := getattr(result, name))]
 
 
-def _cells(predictions: Predictions) -> Iterator[float]:
-    """The cells of the confusion matrix, or of that of each label, and the groups of each class."""
+def _sides(predictions: Predictions | None) -> Iterator[float]:
+    """The groups of each class, and the images that have each label, that lack it, and for which it is unknown."""
+    if predictions is None:
+        return
     for scores in _by_number({c: str(c) for c in predictions.grouped_pairs}, [predictions]):
         yield _units(scores.images, scores.grouped_pairs)
+    for label in predictions.labels.values():
+        yield from (label.images, predictions.images - label.images - label.unknown, label.unknown)
+
+
+def _cells(predictions: Predictions) -> Iterator[float]:
+    """The cells of the confusion matrix, or of that of each label, and the counts of `_sides`."""
+    yield from _sides(predictions)
     yield from (count for *_, count in predictions.cells)
     for label in predictions.labels.values():
         missed, wrong = label.images - label.right, label.taken - label.right
-        yield from (label.right, missed, wrong, predictions.images - label.images - wrong)
+        yield from (label.right, missed, wrong, predictions.images - label.images - label.unknown - wrong)

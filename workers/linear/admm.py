@@ -10,7 +10,7 @@ With seven parts that is a seventh of the bytes, and a fiftieth of the work to s
 across features (Distributed Optimization and Statistical Learning via ADMM, section 8.3).
 
 With cross-validation, all models of `folds` share Z^T Z. An image that a model leaves out has no loss there, so
-its targets only follow that model's logits, and its label has no effect.
+its targets only follow that model's logits, and its label has no effect. The same holds for a label that is unknown.
 """
 
 from collections.abc import Iterator, Sequence
@@ -21,6 +21,7 @@ from itertools import product
 import torch
 from torch.nn import functional
 
+from quorate.workers.linear import losses
 from quorate.workers.linear.folds import learns, votes
 from quorate.workers.method import Examples
 from quorate.workers.tensors import Tensors
@@ -34,9 +35,6 @@ RELAXATION = 1.6
 
 BIAS_PENALTY = 0.1
 """On the logits of the average image. It keeps a class without training images possible."""
-
-NEWTON_STEPS = 8
-"""Enough for 1,000 classes."""
 
 CHUNK = 4096
 """Images that a client works on at a time, which bounds its working copies."""
@@ -181,10 +179,10 @@ class Solver:
         With the folds of the images, the sums are for each choice of `folds.votes` in place of each model.
         """
         logits = torch.cat([_logits(rows, heads).mean(dim=0) for rows, _ in chunks(examples, self.widths)])
-        errors = (logits.softmax(dim=2) - functional.one_hot(examples.y, len(weights))[:, None]).square().sum(dim=2)
+        errors, of_images = losses.brier_errors(logits, examples.y, weights)
         if folds is not None:
             errors = (votes(folds) @ errors.view(len(folds), self.models, len(self.grid))).flatten(1)
-        return weights[examples.y] @ errors
+        return of_images @ errors
 
     def fit(self, grams: Parts, sums: Tensors, start: Parts, step: float = 1.0) -> Parts:
         """The candidates that fit the targets best. grams: Z^T Z of each part. start: as for `first_heads`."""
@@ -206,47 +204,29 @@ class Solver:
 
         The loss sees only the mean over the parts, so its proximal step moves all parts by the same amount.
         """
-        sizes = weights[y, None, None] / logits.new_tensor([[penalty.rho] for penalty, _ in self.grid * self.models])
-        labels = functional.one_hot(y, len(weights))[:, None]
+        rho = logits.new_tensor([[penalty.rho] for penalty, _ in self.grid * self.models])
         reflected = 2 * logits - targets
         mean = reflected.mean(dim=0)
-        moved = proximal_logits(mean, labels, sizes)
+        moved = losses.proximal_step(mean, y, weights, rho)
         if folds is not None:
             moved = torch.where(learns(folds).repeat_interleave(len(self.grid), dim=1)[:, :, None], moved, mean)
         return targets + RELAXATION * (reflected - mean + moved - logits)
 
 
-def proximal_logits(logits: torch.Tensor, labels: torch.Tensor, sizes: torch.Tensor) -> torch.Tensor:
-    """The s with the least size * cross_entropy(s, label) + |s - logits|^2 / 2. labels: one-hot. Classes come last.
-
-    With u = size * softmax(s), it is s = a - u for a = logits + size * label. So u + log u = a - level, at the level
-    for which u sums to the size. Newton's method finds that level, from one that is too low.
-    """
-    pulled = logits + sizes * labels
-    wanted = pulled - pulled.amax(dim=-1, keepdim=True) + sizes + sizes.log()
-    for _ in range(NEWTON_STEPS):
-        u = _wright_omega(wanted)
-        wanted = wanted - (u.sum(dim=-1, keepdim=True) - sizes) / (u / (1 + u)).sum(dim=-1, keepdim=True)
-    return pulled - _wright_omega(wanted)
-
-
-def _wright_omega(x: torch.Tensor) -> torch.Tensor:
-    """The u with u + log u = x: an estimate within 2 %, and one step of Newton's method."""
-    x = x.clamp(min=-40)
-    soft = functional.softplus(x)
-    u = soft * (1 - soft.log1p() / (2 + soft))
-    return u * (1 + x - u.log()) / (1 + u)
-
-
-def turned(before: Parts, after: Parts, grams: Parts) -> torch.Tensor:
+def turned(before: Parts, after: Parts, grams: Parts, *, are_labels: bool = False) -> torch.Tensor:
     """For each candidate, the sine of the angle between its logits of all training images before and after: (C,).
 
     So neither a common factor of the logits counts, which the temperature undoes, nor a shift of all classes.
+    are_labels: the logits are those of several labels. Each label's mean over the images is then taken out instead.
+    It is large for a rare label, and would hide how the order of the images changes.
     """
     products = torch.zeros(before[0].shape[1], 2, 2, dtype=torch.float64)
     for old, new, gram in zip(before, after, grams, strict=False):
         heads = torch.stack([old, new]).double()
-        heads -= heads.mean(dim=1, keepdim=True)
+        if are_labels:
+            heads[..., -1] -= heads @ gram[-1] / gram[-1, -1]
+        else:
+            heads -= heads.mean(dim=1, keepdim=True)
         products += torch.einsum("akcd,bkcd->cab", heads @ gram, heads)
     squared_cosine = products[:, 0, 1].square() / (products[:, 0, 0] * products[:, 1, 1]).clamp(min=1e-30)
     return (1 - squared_cosine).clamp(min=0).sqrt()

@@ -19,16 +19,20 @@ class HeadWithCandidates(LinearHead):
     """The chosen head, and under `solver` what only training needs.
 
     candidates: (K, C, D + 1), heads with the bias last, in units of the logits. chosen: both penalties and the prior of
-    the head. class_weights: (K,), of an image in the loss. logit_scale: the backbone's, for the server.
+    the head. class_weights: of an image in the loss. logit_scale: the backbone's, for the server.
     fold_choices: with `has_folds`, the `Chosen` of each fold.
+    has_labels: the last text is the neutral one of several labels, which has no candidates.
     """
 
-    def __init__(self, texts: torch.Tensor, scale: float, count: int, *, has_folds: bool = False) -> None:
+    def __init__(
+        self, texts: torch.Tensor, scale: float, count: int, *, has_folds: bool = False, has_labels: bool = False
+    ) -> None:
         super().__init__(texts, scale)
+        weights = torch.ones(len(texts) - 1, 2) if has_labels else torch.ones(len(texts))
         self.solver = nn.Module()
-        self.solver.register_buffer("candidates", torch.zeros(len(texts), count, texts.shape[1] + 1))
+        self.solver.register_buffer("candidates", torch.zeros(len(weights), count, texts.shape[1] + 1))
         self.solver.register_buffer("chosen", torch.zeros(3))
-        self.solver.register_buffer("class_weights", torch.ones(len(texts)))
+        self.solver.register_buffer("class_weights", weights)
         self.solver.register_buffer("logit_scale", torch.tensor([scale]))
         if has_folds:
             self.solver.register_buffer(CHOICES.removeprefix(SOLVER), torch.full((FOLDS, 2), float(NONE)))
@@ -41,14 +45,16 @@ class HeadWithStatistics(HeadWithCandidates):
     zeros if the head on the embedding validates better.
     """
 
-    def __init__(self, texts: torch.Tensor, scale: float, count: int, inner: admm.Solver) -> None:
-        super().__init__(texts, scale, count, has_folds=inner.models > 1)
+    def __init__(
+        self, texts: torch.Tensor, scale: float, count: int, inner: admm.Solver, *, has_labels: bool = False
+    ) -> None:
+        super().__init__(texts, scale, count, has_folds=inner.models > 1, has_labels=has_labels)
         self.inner_blocks = nn.Module()
         self.inner_blocks.register_buffer("weight", torch.zeros(len(texts), sum(inner.widths)))
         self.inner_blocks.register_buffer("bias", torch.zeros(len(texts)))
         self.solver.inner_blocks = nn.ModuleList(nn.Module() for _ in inner.widths)
         self.solver.inner_blocks.register_buffer("chosen", torch.zeros(2))
-        for part, shape in zip(self.solver.inner_blocks, inner.shapes(len(texts)), strict=True):
+        for part, shape in zip(self.solver.inner_blocks, inner.shapes(len(texts) - has_labels), strict=True):
             part.register_buffer(admm.CANDIDATES, torch.zeros(shape))
 
     def forward(self, x: torch.Tensor) -> torch.Tensor:
@@ -68,10 +74,23 @@ def _start(solver: admm.Solver, model: ModelTensors) -> admm.Parts:
     """A head (K, D + 1) for each part of the solver. The mean of their logits is that of the model."""
     if not solver.prefix:
         return [model.logit_scale * model.head]
-    weight, bias = model.all[INNER + "weight"], model.all[INNER + "bias"]
-    heads = [functional.pad(part, (0, 1)) for part in torch.split(weight, list(solver.widths), dim=1)]
-    heads[0] = heads[0] + model.head + functional.pad(bias[:, None], (solver.widths[0], 0))
+    more = model.head_under(INNER)
+    heads = [functional.pad(part, (0, 1)) for part in torch.split(more[:, :-1], list(solver.widths), dim=1)]
+    heads[0] = heads[0] + model.head + functional.pad(more[:, -1:], (solver.widths[0], 0))
     return [len(heads) * model.logit_scale * part for part in heads]
+
+
+def keeping_unknown(fitted: admm.Parts, start: admm.Parts, counts: torch.Tensor) -> admm.Parts:
+    """Return the candidates, with the head of version 0 for each label that no image is known to have or to lack.
+
+    The penalty would shrink that head, and an earlier model's label would be lost. start: as `starts` returns it.
+    """
+    is_unknown = (counts.sum(dim=1) == 0)[:, None, None]
+    of_models = (head.float().view(len(counts), -1, head.shape[1]) for head in start)
+    return [
+        torch.where(is_unknown, heads.repeat_interleave(part.shape[1] // heads.shape[1], dim=1), part)
+        for part, heads in zip(fitted, of_models, strict=True)
+    ]
 
 
 def choices(solvers: Sequence[admm.Solver], sums: Tensors) -> list[Chosen]:
@@ -87,27 +106,25 @@ def choices(solvers: Sequence[admm.Solver], sums: Tensors) -> list[Chosen]:
 
 def with_head(solvers: Sequence[admm.Solver], model: Tensors, chosen: Chosen, models: Sequence[int]) -> Tensors:
     """The model whose head is the mean of the chosen candidates of some models (see `folds`)."""
-    (head,) = _mean_heads(solvers[0], ModelTensors(model), chosen.embedding, models)
+    view = ModelTensors(model)
+    (head,) = _mean_heads(solvers[0], view, chosen.embedding, models)
     penalty, prior = solvers[0].grid[chosen.embedding]
-    model = model | {
-        "weight": head[:, :-1].contiguous(),
-        "bias": head[:, -1].contiguous(),
-        SOLVER + "chosen": torch.tensor([penalty.plain, penalty.whitened, prior]),
-    }
-    return model | _addition(solvers[1], model, chosen.inner, models) if solvers[1:] else model
+    model = model | view.stored("", head) | {SOLVER + "chosen": torch.tensor([penalty.plain, penalty.whitened, prior])}
+    return model | _addition(solvers[1], ModelTensors(model), chosen.inner, models) if solvers[1:] else model
 
 
-def _addition(solver: admm.Solver, model: Tensors, place: int, models: Sequence[int]) -> Tensors:
+def _addition(solver: admm.Solver, model: ModelTensors, place: int, models: Sequence[int]) -> Tensors:
     """What makes a candidate on all parts out of the head on the embedding; zeros for NONE."""
-    names = (INNER + "weight", INNER + "bias", f"{SOLVER}{INNER}chosen")
+    chosen = f"{SOLVER}{INNER}chosen"
     if place == NONE:
-        return {name: torch.zeros_like(model[name]) for name in names}
-    heads = _mean_heads(solver, ModelTensors(model), place, models)
+        return {name: torch.zeros_like(model.all[name]) for name in (INNER + "weight", INNER + "bias", chosen)}
+    heads = _mean_heads(solver, model, place, models)
     weight = torch.cat([head[:, :-1] for head in heads], dim=1)
-    weight[:, : solver.widths[0]] -= model["weight"]
-    bias = torch.stack([head[:, -1] for head in heads]).sum(dim=0) - model["bias"]
+    weight[:, : solver.widths[0]] -= model.head[:, :-1]
+    bias = torch.stack([head[:, -1] for head in heads]).sum(dim=0) - model.head[:, -1]
     penalty, prior = solver.grid[place]
-    return dict(zip(names, (weight, bias, torch.tensor([penalty.plain, prior])), strict=True))
+    more = model.stored(INNER, torch.cat([weight, bias[:, None]], dim=1))
+    return more | {chosen: torch.tensor([penalty.plain, prior])}
 
 
 def _mean_heads(solver: admm.Solver, model: ModelTensors, place: int, models: Sequence[int]) -> admm.Parts:

@@ -5,6 +5,7 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 import torch
+from torch.nn import functional
 
 from quorate.workers.linear import admm
 from quorate.workers.linear.folds import CHOICES, LEFT_OUT, MODELS, left_out_name
@@ -25,7 +26,7 @@ class Chosen(NamedTuple):
 
 @dataclass(frozen=True)
 class ModelTensors:
-    """A typed view of a model's tensors. Its questions with `has_`, and its selections, hold for any method's model."""
+    """A typed view of a model's tensors. Up to `at_start`, its members suit the model of any method."""
 
     all: Tensors
 
@@ -78,9 +79,24 @@ class ModelTensors:
         return (self.all["weight"].shape[1], *statistics)
 
     @property
+    def has_several_labels(self) -> bool:
+        """Whether its logits are the log-odds of labels. The module then has one more, for the neutral text."""
+        return self.class_weights.dim() == 2
+
+    @property
     def head(self) -> torch.Tensor:
         """The head on the embedding, with the bias last: (K, D + 1)."""
-        return torch.cat([self.all["weight"], self.all["bias"][:, None]], dim=1)
+        return self.head_under("")
+
+    def head_under(self, prefix: str) -> torch.Tensor:
+        """Return the weight and the bias with this prefix as one matrix, with a row for each class or label."""
+        head = torch.cat([self.all[prefix + "weight"], self.all[prefix + "bias"][:, None]], dim=1)
+        return head[:-1] - head[-1] if self.has_several_labels else head
+
+    def stored(self, prefix: str, head: torch.Tensor) -> Tensors:
+        """Return the tensors for which `head_under` gives this head."""
+        head = functional.pad(head, (0, 0, 0, 1)) if self.has_several_labels else head
+        return {prefix + "weight": head[:, :-1].contiguous(), prefix + "bias": head[:, -1].contiguous()}
 
     @property
     def logit_scale(self) -> torch.Tensor:
@@ -89,7 +105,7 @@ class ModelTensors:
 
     @property
     def class_weights(self) -> torch.Tensor:
-        """The weight of an image of each class in the loss: (K,)."""
+        """The weights of images in the loss, as `losses` takes them."""
         return self.all[CLASS_WEIGHTS]
 
     def candidates(self, solver: admm.Solver) -> admm.Parts:

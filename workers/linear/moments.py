@@ -3,9 +3,8 @@
 from collections.abc import Sequence
 
 import torch
-from torch.nn import functional
 
-from quorate.workers.linear import admm, sketch
+from quorate.workers.linear import admm, losses, sketch
 from quorate.workers.linear.folds import OUTSIDE_THE_OUTLINE
 from quorate.workers.linear.model_tensors import ModelTensors
 from quorate.workers.method import INNER, Examples
@@ -14,16 +13,16 @@ from quorate.workers.tensors import Tensors
 
 GRAM, COUNTS, SKETCH = "gram", "counts", "sketch"
 """The upper triangle of Z^T Z, the images per class, and with folds the sketch of the images that the outline may see.
-Those of the statistics have the prefix INNER, and are stacked."""
+Those of the statistics have the prefix INNER, and are stacked. Several labels have no outline."""
 
 NAMES = (GRAM, COUNTS, INNER + GRAM, SKETCH, INNER + SKETCH)
 
 
 def of_images(examples: Examples, model: ModelTensors, folds: torch.Tensor | None) -> Tensors:
     """Return the sums over an owner's training images."""
-    counts = functional.one_hot(examples.y, len(model.class_weights)).sum(dim=0).float()
+    counts = losses.counts(examples.y, len(model.class_weights))
     moments = _by_part(GRAM, admm.second_moments(examples, model.widths)) | {COUNTS: counts}
-    if folds is None:
+    if folds is None or model.has_several_labels:
         return moments
     is_outlined = ~torch.isin(folds, folds.new_tensor(OUTSIDE_THE_OUTLINE))
     outlined = Examples(examples.x[is_outlined], examples.y[is_outlined])
@@ -34,7 +33,7 @@ def shapes(model: ModelTensors) -> dict[str, tuple[int, ...]]:
     """Return those of `of_images`."""
     found = _shapes_by_part(GRAM, [((width + 1) * (width + 2) // 2,) for width in model.widths])
     found[COUNTS] = tuple(model.class_weights.shape)
-    if model.has_folds:
+    if model.has_folds and not model.has_several_labels:
         found |= _shapes_by_part(SKETCH, [(width + 1, len(sketch.columns(width))) for width in model.widths])
     return found
 
@@ -45,7 +44,7 @@ def implausible(update: Tensors) -> str:
         return ""
     images, counts = float(update[GRAM][-1]), update[COUNTS].double()
     largest = max(float(t.abs().max()) for name, t in update.items() if name.endswith((GRAM, SKETCH)))
-    if images < 1 or largest > 1.001 * images or counts.min() < 0 or counts.sum() > 1.001 * images:
+    if images < 1 or largest > 1.001 * images or counts.min() < 0 or counts.sum(dim=-1).max() > 1.001 * images:
         return f"these moments are impossible for {images:g} images"
     return ""
 

@@ -11,6 +11,7 @@ from itertools import product
 import torch
 from torch.nn import functional
 
+from quorate.schemas.objective import PRESENT, UNKNOWN
 from quorate.workers.method import Examples
 from quorate.workers.rare_classes import balanced_weights
 
@@ -98,13 +99,18 @@ def merit(losses: torch.Tensor) -> torch.Tensor:
 
 def brier(scores: torch.Tensor, y: torch.Tensor, balanced: bool) -> torch.Tensor:
     """The squared error of the probabilities, summed over images and classes: scores (..., N, K) -> (...)."""
-    errors = _probabilities(scores, y) - indicators(y, scores.shape[-1])
+    errors = (_probabilities(scores, y) - indicators(y, scores.shape[-1])) * known(y)
     return errors.square().sum(dim=-1) @ image_weights(y, balanced)
 
 
 def indicators(y: torch.Tensor, classes: int) -> torch.Tensor:
     """1 where an image has a class: float32 (N, K)."""
-    return (functional.one_hot(y, classes) if y.dim() == 1 else y).float()
+    return (functional.one_hot(y, classes) if y.dim() == 1 else y == PRESENT).float()
+
+
+def known(y: torch.Tensor) -> torch.Tensor:
+    """Return 0 where one of several labels is unknown, and else 1: float32 (N, K), or (N, 1) for classes."""
+    return torch.ones(len(y), 1) if y.dim() == 1 else (y != UNKNOWN).float()
 
 
 def image_weights(y: torch.Tensor, balanced: bool) -> torch.Tensor:
@@ -213,6 +219,7 @@ def _solve(
     inputs: (N, R), with orthogonal columns. scores: (C, N, K). weights: (N, 1). penalty: (C, 1, 1).
     """
     targets, energy = indicators(y, scores.shape[-1]), inputs.square().sum(dim=0)[:, None]
+    weights = weights * known(y)
     w = direction = previous = scores.new_zeros(len(scores), inputs.shape[1], scores.shape[-1])
     norm = torch.ones_like(penalty)
     for _ in range(STEPS):

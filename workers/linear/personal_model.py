@@ -12,7 +12,7 @@ from torch.nn import functional
 
 from quorate.schemas.base import digest
 from quorate.workers.inference._temperature import confidence
-from quorate.workers.linear.own_model import Head, OwnModel, brier, indicators, merit
+from quorate.workers.linear.own_model import Head, OwnModel, brier, indicators, known, merit
 from quorate.workers.objectives import log_odds
 from quorate.workers.tensors import Tensors
 
@@ -172,11 +172,13 @@ def _log(probabilities: torch.Tensor) -> torch.Tensor:
 
 
 def _mistakes(scores: torch.Tensor, y: torch.Tensor) -> float:
-    """Wrong classes, or wrong decisions on single labels."""
-    return float(((scores.argmax(dim=1) if y.dim() == 1 else scores > 0) != y).sum())
+    """Wrong classes, or wrong decisions on single labels that are known."""
+    if y.dim() == 1:
+        return float((scores.argmax(dim=1) != y).sum())
+    return float((((scores > 0) != y) * known(y)).sum())
 
 
 def _log_frequencies(y: torch.Tensor, classes: int) -> torch.Tensor:
     """With half an image more in each class. With several labels they are log-odds."""
-    shares = (indicators(y, classes).sum(dim=0) + 0.5) / (len(y) + 1)
+    shares = (indicators(y, classes).sum(dim=0) + 0.5) / (known(y).sum(dim=0) + 1)
     return shares.log() if y.dim() == 1 else shares.logit()

@@ -22,22 +22,28 @@ from torch.nn import functional
 from quorate.schemas.base import Frozen
 from quorate.schemas.messages import ALL
 from quorate.workers.inference._familiar import first_outline, outline
-from quorate.workers.linear import admm, class_means, moments, stand_ins
+from quorate.workers.linear import admm, class_means, losses, moments, stand_ins
 from quorate.workers.linear.admm import (  # noqa: F401  earlier releases had them all here
     BIAS_PENALTY,
     CHUNK,
     MIN_VARIANCE,
-    NEWTON_STEPS,
     PRODUCTS,
     RELAXATION,
     ROUNDING,
     SCORES,
     TARGETS,
     Penalty,
-    proximal_logits,
 )
-from quorate.workers.linear.candidates import HeadWithCandidates, HeadWithStatistics, choices, starts, with_head
+from quorate.workers.linear.candidates import (
+    HeadWithCandidates,
+    HeadWithStatistics,
+    choices,
+    keeping_unknown,
+    starts,
+    with_head,
+)
 from quorate.workers.linear.folds import CHOICES, MODELS, NO_FOLD, VALIDATION, models_without
+from quorate.workers.linear.losses import NEWTON_STEPS, proximal_logits  # noqa: F401  earlier releases had them here
 from quorate.workers.linear.model_tensors import CLASS_WEIGHTS, NONE, Chosen, ModelTensors
 from quorate.workers.linear.moments import COUNTS, GRAM, SKETCH  # noqa: F401  earlier releases had SKETCH here
 from quorate.workers.method import INNER, SOLVER, Client, Examples, Method, State, Traits, Update, added
@@ -98,7 +104,8 @@ class Logistic(Method):
     )
     traits = Traits(
         lossy=False, discounted=False, aggregates=False, incremental=True, inner_blocks=True, cross_validates=True,
-        once=moments.NAMES, fast_server_lr=3.0,
+        once=moments.NAMES,
+        fast_server_lr=3.0, objectives=("single_label", "multi_label"),
     )  # fmt: skip
     per_unit = "clipped_logistic"
     _has_outline = True
@@ -137,11 +144,13 @@ class Logistic(Method):
 
     def build(self, setting: Setting, group: str, generator: torch.Generator) -> nn.Module:
         """The head, which starts as zero-shot."""
-        has_folds = setting.experiment.use_all_labels
+        has_folds, has_labels = setting.experiment.use_all_labels, setting.experiment.objective == "multi_label"
         first, *inner = self._solvers((setting.dim, *setting.statistics), MODELS if has_folds else 1)
         if not inner:
-            return HeadWithCandidates(setting.texts, setting.scale, first.count, has_folds=has_folds)
-        return HeadWithStatistics(setting.texts, setting.scale, first.count, *inner)
+            return HeadWithCandidates(
+                setting.texts, setting.scale, first.count, has_folds=has_folds, has_labels=has_labels
+            )
+        return HeadWithStatistics(setting.texts, setting.scale, first.count, inner[0], has_labels=has_labels)
 
     def init(self, setting: Setting) -> State:
         """Version 0, with room for the outline of the training images."""
@@ -205,31 +214,35 @@ class Logistic(Method):
         old, model = ModelTensors(state.tensors[ALL]), ModelTensors(state.tensors[ALL]).without_left_out()
         solvers, is_first = self._solvers_of(old), START not in state.server
         sums = added(state.server | (_priors(solvers, old) if is_first else {}), folded[ALL])
-        grams, priors = moments.grams(sums, old.widths), [[sums[name] for name in s.names(START)] for s in solvers]
-        counts = sums[COUNTS].round()
+        grams = moments.grams(sums, old.widths)
         if old.has_outline and (is_first or not sums[GRAM].equal(state.server[GRAM])):
             model |= outline(moments.outlined(grams, sums))
-        sums = stand_ins.drawn(sums, counts, grams, [[head[:: old.models] for head in parts] for parts in priors])
-        for solver in solvers:
-            heads = solver.first_heads(starts(solver, old)) if is_first else old.candidates(solver)
-            sums = stand_ins.advanced(sums, counts, solver, heads, old.class_weights)
+        counts = sums[COUNTS].round()
+        if not old.has_several_labels:
+            sums = _with_stand_ins(sums, solvers, old, grams, is_first=is_first)
+            counts = stand_ins.counted(sums, counts)
         totals, grams = stand_ins.included(sums, grams)
-        for solver, start in zip(solvers, priors, strict=True):
+        for solver in solvers:
+            start = [sums[name] for name in solver.names(START)]
             fitted = solver.fit(grams, totals, start, server_lr)
+            fitted = keeping_unknown(fitted, start, counts) if old.has_several_labels else fitted
             totals = stand_ins.cautious(totals, solver)
             model |= {SOLVER + name: t for name, t in zip(solver.names(admm.CANDIDATES), fitted, strict=True)}
         delivered, *of_folds = choices(solvers, totals)
         model = with_head(solvers, model, delivered, [0])
         if of_folds:
             model[CHOICES] = torch.tensor(of_folds, dtype=torch.float32)
-        weights = _balanced(stand_ins.counted(sums, counts)) if self.params.class_weight else torch.ones(len(counts))
+        weights = losses.balanced(counts) if self.params.class_weight else torch.ones(counts.shape)
         return replace(state, tensors={ALL: model | {CLASS_WEIGHTS: server_lr * weights}}, server=sums)
 
     def model_change(self, before: State, after: State) -> float:
         """How far the average candidate has turned, in the solver where that is most. No score has a part in it."""
         old, new = ModelTensors(before.tensors[ALL]), ModelTensors(after.tensors[ALL])
         grams = moments.grams(after.server, new.widths)
-        angles = (admm.turned(old.candidates(s), new.candidates(s), grams) for s in self._solvers_of(new))
+        angles = (
+            admm.turned(old.candidates(solver), new.candidates(solver), grams, are_labels=new.has_several_labels)
+            for solver in self._solvers_of(new)
+        )
         return max(float(of_solver.mean()) for of_solver in angles)
 
     def memory_of(self, earlier: State | None, places: Sequence[int], classes: int) -> Tensors:
@@ -275,10 +288,17 @@ def _priors(solvers: list[admm.Solver], model: ModelTensors) -> Tensors:
     }
 
 
-def _balanced(counts: torch.Tensor) -> torch.Tensor:
-    """Weights that give each class the same total, and the average image 1."""
-    counts = counts.round()
-    return (counts.sum() / (counts.count_nonzero() * counts.clamp(min=1))).float()
+def _with_stand_ins(
+    sums: Tensors, solvers: list[admm.Solver], model: ModelTensors, grams: admm.Parts, *, is_first: bool
+) -> Tensors:
+    """The server's tensors after a step of the stand-ins, for the earlier classes that need some."""
+    counts = sums[COUNTS].round()
+    priors = [[sums[name][:: model.models] for name in solver.names(START)] for solver in solvers]
+    sums = stand_ins.drawn(sums, counts, grams, priors)
+    for solver in solvers:
+        heads = solver.first_heads(starts(solver, model)) if is_first else model.candidates(solver)
+        sums = stand_ins.advanced(sums, counts, solver, heads, model.class_weights)
+    return sums
 
 
 def _first_private(client: Client) -> Tensors:
@@ -286,7 +306,7 @@ def _first_private(client: Client) -> Tensors:
     marks = {MARKS: _marks(client.train)}
     if not ModelTensors(client.incoming).has_folds:
         return marks
-    folds = torch.full_like(client.train.y, NO_FOLD) if client.folds is None else client.folds
+    folds = _same_fold(client.train, NO_FOLD) if client.folds is None else client.folds
     return marks | {FOLD_OF: folds.float()}
 
 
@@ -297,12 +317,16 @@ def _scores(
     weights = ModelTensors(client.incoming).class_weights
     if folds is None:
         return solver.brier_scores(heads, client.val, weights)
-    on_val = solver.brier_scores(heads, client.val, weights, torch.full_like(client.val.y, VALIDATION))
+    on_val = solver.brier_scores(heads, client.val, weights, _same_fold(client.val, VALIDATION))
     return on_val + solver.brier_scores(heads, train, weights, folds)
 
 
+def _same_fold(examples: Examples, fold: int) -> torch.Tensor:
+    return examples.y.new_full((len(examples),), fold, dtype=torch.int64)
+
+
 def _marks(examples: Examples) -> torch.Tensor:
-    return torch.cat([functional.normalize(examples.x[:, :MARK_LENGTH], dim=1), examples.y[:, None]], dim=1)
+    return torch.column_stack([functional.normalize(examples.x[:, :MARK_LENGTH], dim=1), examples.y])
 
 
 def _recognised(marks: torch.Tensor | None, examples: Examples) -> tuple[torch.Tensor, Examples]:

@@ -10,6 +10,7 @@ from quorate.infra.formats.yaml_files import Document
 from quorate.orchestrator.discovery.show import new_experiment
 from quorate.orchestrator.experiment.loader import parse_experiment
 from quorate.schemas.experiment import Experiment
+from quorate.schemas.objective import Objective
 from quorate.workers.models._recommended import SIGLIP
 
 MASKS_FROM = 3
@@ -40,18 +41,25 @@ rounds:  # each round asks all sites, and quorum and floor follow their number
 
 
 def joint_experiment(
-    name: str, sites: Sequence[str], backbone: str | None, *, masks: bool, classes: int = 0, method: str = "logistic"
+    name: str,
+    sites: Sequence[str],
+    backbone: str | None,
+    *,
+    masks: bool,
+    classes: int = 0,
+    method: str = "logistic",
+    objective: Objective = "single_label",
 ) -> tuple[str, Experiment]:
     """The text and its experiment. backbone: a bundled one or one on the hub; by default that for photographs.
 
-    classes: how many the sites have announced. Raises ConfigError.
+    classes, objective: as the sites have announced them. Raises ConfigError.
     """
     text = TEXT.format(
         name=json.dumps(name),
         sites=json.dumps(list(sites)),
         masks=json.dumps(masks),
-        privacy=PRIVACY if method in PER_IMAGE else "",
+        privacy=PRIVACY if method in PER_IMAGE and objective == "single_label" else "",
         min_updates="" if method == "logistic" else EACH_COUNTS,
-        **new_experiment.training_texts(method, backbone or SIGLIP, classes),
+        **new_experiment.training_texts(method, backbone or SIGLIP, classes, objective=objective),
     )
     return text, parse_experiment(Document(yaml.safe_load(text), name), Path())

@@ -96,6 +96,12 @@ evaluate:
   personal: true  # each owner adapts the joint model to its own images
   # score: balanced_accuracy  # if rare classes matter as much as common ones
 """
+THRESHOLDS = """\
+evaluate:
+  thresholds: auto  # for each label, one that balances sensitivity and specificity
+  # score: f1  # thresholds that give fewer false alarms for rare labels, and find fewer cases
+"""
+EVALUATE = {"single_label": PERSONAL, "multi_label": THRESHOLDS}
 SITE_TEXT = """\
 # The data of one site. Paths are relative to this file. `quorate check` shows what leaves the site in a run.
 {data}
@@ -152,7 +158,7 @@ def propose(
     decision = decide(source := Path(os.path.abspath(images)), choices or Choices(), cache)
     data, found, owners, note = decision.trial.data, decision.trial.images, decision.trial.owners, decision.trial.note
     training = training or Training()
-    method = training.method or ("logistic" if found.objective == "single_label" else "fedavg")
+    method = training.method or ("fedavg" if found.objective == "captions" else "logistic")
     backbone, reason = (training.backbone, _origin(training.backbone)) if training.backbone else _backbone(owners)
     fit, why = choose_fit(found.paths, Model.model_validate(backbone).backbone)
     text = TEXT.format(
@@ -293,7 +299,7 @@ def training_texts(
         "inner_blocks": _INNER_BLOCKS if is_logistic and backbone not in BUNDLED else "",
         "method": "\n".join(lines),
         "ending": ENDINGS.get(method, "  versions: 20"),
-        "evaluate": PERSONAL if is_logistic else "",
+        "evaluate": EVALUATE.get(objective, "") if is_logistic else "",
     }
 
 

@@ -6,11 +6,10 @@ from pathlib import Path
 from quorate.infra.formats.yaml_files import Document
 from quorate.orchestrator.experiment import loader, starting_model
 from quorate.orchestrator.experiment.privacy_rules import MAX_IN_FLIGHT
-from quorate.orchestrator.reports.confidence_intervals import _grouped_wilson
+from quorate.orchestrator.reports.confidence_intervals import share_interval
+from quorate.orchestrator.reports.ranking import ClassIntervals
 from quorate.orchestrator.storage.model_lookup import Wanted
-from quorate.orchestrator.use.scoring.intervals import auc_interval
-from quorate.schemas._scored import Accuracy, Estimate, EvaluationAtSites, ScoresOfClass
-from quorate.schemas.class_scores import ClassScores, Predictions, _totals, _units
+from quorate.schemas._scored import Accuracy, EvaluationAtSites
 from quorate.schemas.errors import PluginError
 from quorate.schemas.evaluations import Evaluations
 from quorate.schemas.experiment import Experiment
@@ -61,43 +60,18 @@ def scores_of(report: Report, events: Sequence[Event]) -> EvaluationAtSites:
         for owner, accuracy in sorted(known.known_at(0).items())
         if known.examples.get(owner, 0) >= 1
     }
-    predictions = {owner: own for owner, own in known.predictions.get(0, {}).items() if owner in known.clients}
-    pairs = sum(known.grouped_pairs(0, owner) for owner in predictions)
     sites = {site: site for site in known.experiment.get("sites", ())}
     return EvaluationAtSites(
         run=report.run,
         total=_accuracy(*map(sum, zip(*counts.values(), strict=True))) if counts else None,
         owners={owner: _accuracy(*own) for owner, own in counts.items()},
-        classes=tuple(_of_class(c, place, [*predictions.values()], pairs) for place, c in enumerate(report.classes)),
+        classes=ClassIntervals(known, 0).of_classes(),
         without_scores=tuple(sorted(sites.keys() - {assigned(sites, owner) for owner in counts})),
         warnings=report.warnings,
     )
 
 
 def _accuracy(right: float, images: float, pairs: float) -> Accuracy:
-    return Accuracy(images=round(images), accuracy=_estimate(right, images, pairs))
-
-
-def _of_class(scores: ClassScores, place: int, predictions: Sequence[Predictions], pairs: float) -> ScoresOfClass:
-    """pairs: of images in one group. Where sites do not say how many of them a score rests on, all may count."""
-    images, taken, right = (counts[place] for counts in _totals(predictions))
-    others, other_pairs = sum(own.total for own in predictions) - images, pairs - scores.grouped_pairs
-    sizes = _units(images, scores.grouped_pairs), _units(others, other_pairs)
-    return ScoresOfClass(
-        name=scores.name,
-        images=images,
-        sensitivity=_share(right, images, scores.grouped_pairs),
-        specificity=_share(others - (taken - right), others, other_pairs),
-        precision=_share(right, taken, pairs),
-        auc=auc_interval(scores.auc, *sizes) if scores.auc is not None and all(sizes) else None,
-    )
-
-
-def _share(hits: float, images: float, pairs: float) -> Estimate | None:
-    return _estimate(hits, images, pairs) if images > 0 else None
-
-
-def _estimate(hits: float, images: float, pairs: float) -> Estimate:
-    value = min(1.0, max(0.0, hits / images))  # the counts come from workers
-    low, high = _grouped_wilson(value, images, pairs)
-    return Estimate(value=value, low=low, high=high)
+    accuracy = share_interval(right, images, pairs)
+    assert accuracy is not None, "each owner has images"
+    return Accuracy(images=round(images), accuracy=accuracy)

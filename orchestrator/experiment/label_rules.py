@@ -1,0 +1,77 @@
+"""What a run with several labels does about those that only some owners record.
+
+Only these owners add to the sums of such a label. So masks hide its sums only if they are at least `rounds.floor`.
+"""
+
+from collections import Counter
+from collections.abc import Collection, Iterable, Sequence
+
+from quorate.schemas.errors import ConfigError
+from quorate.schemas.experiment import Experiment, Setting
+from quorate.schemas.messages import Description
+from quorate.schemas.names import reading, unknown_names
+
+MOST_NAMED = 8
+
+OLD_WORKER = "its worker is too old for this run with several labels: upgrade it to Quorate 0.19 or later"
+
+CURES = "lower rounds.floor, or ask the sites that record them for `share_lone_labels: true` in their policy"
+CURES_IN_SIMULATION = "lower rounds.floor, or leave out secure_aggregation"
+
+
+def exposed_labels(sites: Iterable[Description], floor: int, clients: Collection[str] | None = None) -> set[str]:
+    """Return the labels, as `reading` spells them, that a masked sum of these clients would show against a policy.
+
+    clients: by default all that train.
+    """
+    recorders, objected, complete = Counter[str](), set[str](), 0
+    for site in sites:
+        for client, split in site.clients.items():
+            if not split.train or (clients is not None and client not in clients):
+                continue
+            if (labels := (site.recorded or {}).get(client)) is None:  # its list of labels says something about all
+                complete += 1
+                continue
+            recorders.update(set(map(reading, labels)))
+            objected.update(() if site.shares_lone_labels else map(reading, labels))
+    return {label for label in objected if recorders[label] + complete < floor}
+
+
+def left_out(experiment: Experiment, sites: Collection[Description], classes: Sequence[str]) -> tuple[str, ...]:
+    """Return the classes that a run must not learn. Raises ConfigError if that leaves none."""
+    exposed = exposed_labels(sites, experiment.rounds.floor) if experiment.secure_aggregation else set()
+    found = tuple(name for name in classes if reading(name) in exposed)
+    if found and len(found) == len(classes):
+        raise ConfigError(f"no label is left, because {_cause(experiment)}", hint=_cures(experiment))
+    return found
+
+
+def warnings(agreed: Setting) -> Iterable[str]:
+    """Name the labels that a run leaves out."""
+    labels, experiment = agreed.left_out_labels, agreed.experiment
+    for start in range(0, len(labels), MOST_NAMED):
+        names = ", ".join(labels[start : start + MOST_NAMED])
+        yield f"the run does not learn {names}: {_cause(experiment)} ({_cures(experiment)})"
+
+
+def against_worker(experiment: Experiment, site: Description) -> str:
+    """Return why the worker of a site cannot train several labels with this method; empty if it can."""
+    return OLD_WORKER if experiment.is_logistic_on_labels and site.recorded is None else ""
+
+
+def against_late_site(agreed: Setting, sites: Collection[Description], late: Description) -> str:
+    """Return why a site cannot join a masked run that has begun; empty if it can."""
+    experiment = agreed.experiment
+    exposed = exposed_labels([*sites, late], experiment.rounds.floor) if experiment.secure_aggregation else set()
+    learned = unknown_names(agreed.classes or (), agreed.left_out_labels)
+    if shown := [name for name in learned if reading(name) in exposed]:
+        return f"masks would not hide its sums of {shown[0]!r}, which too few owners record; a new run can take it"
+    return ""
+
+
+def _cause(experiment: Experiment) -> str:
+    return f"fewer than {experiment.rounds.floor} owners record each, so masks would not hide their sums"
+
+
+def _cures(experiment: Experiment) -> str:
+    return CURES if experiment.sites else CURES_IN_SIMULATION

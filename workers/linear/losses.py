@@ -1,0 +1,88 @@
+"""The two losses of the solver: cross-entropy over the classes, and binary cross-entropy for each of several labels.
+
+The form of `y` chooses between them, as in `workers.objectives`. Weights and counts are (K,) for classes. For labels
+they are (K, 2): for the images that lack the label, and for those that have it. An unknown label has no weight.
+"""
+
+import torch
+from torch.nn import functional
+
+from quorate.schemas.objective import ABSENT, PRESENT, UNKNOWN
+
+NEWTON_STEPS = 8
+"""Enough for 1,000 classes."""
+
+BINARY_STEPS = 16
+"""Enough for sizes up to 100,000."""
+
+
+def counts(y: torch.Tensor, classes: int) -> torch.Tensor:
+    """Return the numbers of images, float32."""
+    if y.dim() == 1:
+        return functional.one_hot(y, classes).sum(dim=0).float()
+    return torch.stack([y == ABSENT, y == PRESENT], dim=2).sum(dim=0).float()
+
+
+def balanced(counts: torch.Tensor) -> torch.Tensor:
+    """Return weights that give each class, or both sides of each label, the same total, and the average image 1."""
+    counts = counts.round()
+    total, classes = counts.sum(dim=-1, keepdim=True), counts.count_nonzero(dim=-1).unsqueeze(-1)
+    return (total / (classes.clamp(min=1) * counts.clamp(min=1))).float()
+
+
+def proximal_step(logits: torch.Tensor, y: torch.Tensor, weights: torch.Tensor, rho: torch.Tensor) -> torch.Tensor:
+    """Return the s with the least weighted loss + rho |s - logits|^2 / 2. logits: (N, C, K). rho: (C, 1)."""
+    if y.dim() == 1:
+        return proximal_logits(logits, functional.one_hot(y, len(weights))[:, None], weights[y, None, None] / rho)
+    return proximal_log_odds(logits, (y == PRESENT)[:, None], _label_weights(y, weights)[:, None] / rho)
+
+
+def brier_errors(logits: torch.Tensor, y: torch.Tensor, weights: torch.Tensor) -> tuple[torch.Tensor, torch.Tensor]:
+    """Return the squared errors of the probabilities (N, C), and the weight (N,) that each image still needs."""
+    if y.dim() == 1:
+        errors = logits.softmax(dim=2) - functional.one_hot(y, len(weights))[:, None]
+        return errors.square().sum(dim=2), weights[y]
+    errors = logits.sigmoid() - (y == PRESENT).float()[:, None]
+    return (_label_weights(y, weights)[:, None] * errors.square()).sum(dim=2), weights.new_ones(len(y))
+
+
+def proximal_logits(logits: torch.Tensor, labels: torch.Tensor, sizes: torch.Tensor) -> torch.Tensor:
+    """The s with the least size * cross_entropy(s, label) + |s - logits|^2 / 2. labels: one-hot. Classes come last.
+
+    With u = size * softmax(s), it is s = a - u for a = logits + size * label. So u + log u = a - level, at the level
+    for which u sums to the size. Newton's method finds that level, from one that is too low.
+    """
+    pulled = logits + sizes * labels
+    wanted = pulled - pulled.amax(dim=-1, keepdim=True) + sizes + sizes.log()
+    for _ in range(NEWTON_STEPS):
+        u = _wright_omega(wanted)
+        wanted = wanted - (u.sum(dim=-1, keepdim=True) - sizes) / (u / (1 + u)).sum(dim=-1, keepdim=True)
+    return pulled - _wright_omega(wanted)
+
+
+def proximal_log_odds(odds: torch.Tensor, has: torch.Tensor, sizes: torch.Tensor) -> torch.Tensor:
+    """Return the s with the least size * binary_cross_entropy(s, has) + (s - odds)^2 / 2, element by element.
+
+    For an absent label it solves s + size * sigmoid(s) = odds, and a present one is the mirror image. The left side
+    changes its curvature only at 0, so Newton's method does not overshoot from there.
+    """
+    sign = torch.where(has, -1.0, 1.0)
+    wanted, s = sign * odds, torch.zeros_like(odds)
+    for _ in range(BINARY_STEPS):
+        p = s.sigmoid()
+        pull = sizes * p
+        s -= (s + pull - wanted) / (1 + pull * (1 - p))
+    return sign * s
+
+
+def _label_weights(y: torch.Tensor, weights: torch.Tensor) -> torch.Tensor:
+    """(N, K)."""
+    return torch.where(y == PRESENT, weights[:, 1], weights[:, 0]) * (y != UNKNOWN)
+
+
+def _wright_omega(x: torch.Tensor) -> torch.Tensor:
+    """The u with u + log u = x: an estimate within 2 %, and one step of Newton's method."""
+    x = x.clamp(min=-40)
+    soft = functional.softplus(x)
+    u = soft * (1 - soft.log1p() / (2 + soft))
+    return u * (1 + x - u.log()) / (1 + u)
