@@ -138,11 +138,11 @@ def threshold_notes(facts: AdapterFacts, wanted: Wanted) -> Iterator[str]:
     """Say if a model with several labels has no thresholds, and how to get some."""
     if facts.objective != "multi_label" or facts.thresholds:
         return
-    cure = "a run with evaluate.thresholds: true chooses them for its main model"
+    cure = "a run with evaluate.thresholds: auto chooses them for its main model"
     if wanted.group == VISITORS and not facts.group:
         cure = "leave out --variant, or train with model.inner_blocks: false"
     elif facts.client:
-        cure = "the joint model of a run with evaluate.thresholds: true has them, so leave out --owner"
+        cure = "only a joint model has them, so leave out --owner"
     yield f"this model has no thresholds, so a label needs over 50 %, which a rare one seldom reaches; {cure}"
 
 
@@ -162,6 +162,7 @@ def _notes(model: Classifier) -> Iterator[str]:
             f"a new logistic run without privacy, on {FEWEST_IMAGES} training images and {FEWEST_DISTANCES} validation "
             "images or patients, with all sites on 0.9 or later"
         )
+        needs = "one class per image" if facts.objective == "multi_label" else needs
         yield f"this model has no flag for unfamiliar images (that needs {needs})"
     if facts.doubt and facts.doubt.why_no_promise:
         yield f"this model is unsure of every image: {facts.doubt.why_no_promise}"

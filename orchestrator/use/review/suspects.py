@@ -158,12 +158,9 @@ def _mean_and_deviation(scores: torch.Tensor, chosen: torch.Tensor) -> tuple[tor
 
 
 def warnings(labelled: Labelled) -> Iterator[str]:
-    """Which classes are too rare to be judged, and how many labels are unknown."""
-    if unknown := int((_label_matrix(labelled) == UNKNOWN).sum()):
-        yield (
-            f"unknown labels, which are not judged: {unknown:,}. The review's table cannot show them, so use it in "
-            "data.corrections, and not as a data set"
-        )
+    """Which classes are too rare to be judged, and what the table loses."""
+    if (_label_matrix(labelled) == UNKNOWN).any():
+        yield "the review's table cannot show unknown labels, so use it in data.corrections, and not as a data set"
     units = defaultdict(set)
     for labels, unit in zip(labelled.labels, labelled.units.tolist(), strict=True):
         for name in labels:
