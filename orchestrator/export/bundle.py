@@ -86,9 +86,10 @@ for path in images:
     cells = [f"{{label}} {{100 * p:.1f}} %" for p, label in most_likely]
     if thresholds and config.get("objective") == "multi_label":
         ranked = sorted(zip(probabilities, thresholds, classes), key=lambda own: -own[0])
-        above = [f"{{label}} {{100 * p:.1f}} % > {{100 * least:.1f}}" for p, least, label in ranked if p > least]
-        below = [f"{{label}} {{100 * p:.1f}} % < {{100 * least:.1f}}" for p, least, label in ranked[:3] if p <= least]
-        cells = [f"labels: {{', '.join(above) or 'none'}}", *([f"not: {{', '.join(below)}}"] if below else [])]
+        above = [f"{{c}} {{100 * p:.1f}} % > {{100 * t:.1f}}" for p, t, c in ranked if p > t]
+        below = [f"{{c}} {{100 * p:.1f}} % < {{100 * t:.1f}}" for p, t, c in ranked[:3] if p <= t]
+        cells = [f"labels: {{', '.join(above) or 'none'}}"]
+        cells += [f"not: {{', '.join(below)}}"] if below else []
     elif thresholds:
         labels = [label for label, p, least in zip(classes, probabilities, thresholds) if p > least]
         cells.append(f"labels: {{', '.join(labels) or 'none'}}")
