@@ -5,7 +5,7 @@ import torch
 from torch.nn import functional
 
 from quorate.orchestrator.use.adapting.check import checked
-from quorate.workers.linear import few_labels
+from quorate.workers.linear import few_labels, shared_ridge
 from quorate.workers.linear.few_labels import Labels, answers, fit
 
 CLASSES, DIM = 4, 40
@@ -71,14 +71,36 @@ def test_a_new_class_is_learned():
     assert found[-1] > 0.6 and found[:-1].min() > 0.8
 
 
-def test_many_images_and_few_give_the_solution_of_the_same_equations():
+@pytest.mark.parametrize("count", [9, 60])
+def test_many_images_and_few_give_the_solution_of_the_same_equations(count, monkeypatch):
+    monkeypatch.setattr(shared_ridge, "BLOCK", 7)
     generator = torch.Generator().manual_seed(0)
-    for count in (5, 60):
-        z, targets = torch.randn(count, 20, generator=generator), torch.randn(count, 3, generator=generator)
-        weights = torch.rand(count, generator=generator) + 0.5
-        found = few_labels._ridge(z, targets, weights)
-        gradient = z.T @ (weights[:, None] * (z @ found - targets)) + few_labels.PENALTY * found
-        assert gradient.abs().max() < 1e-3
+    x, targets = torch.randn(count, 20, generator=generator) + 2, torch.randn(count, 3, generator=generator)
+    weights = (torch.rand(count, generator=generator) + 0.5) * (torch.arange(count) > 1)
+    heads, centre = shared_ridge.SharedRidge(x, [5, 15], 0.3).fit(targets, weights)
+    shares, unit = weights / weights.sum(), functional.normalize(x, dim=1)
+    torch.testing.assert_close(centre, shares @ unit)
+    parts = torch.split(shares @ (unit - centre).square(), [5, 15])
+    scale = torch.cat([(2 * part.sum()).rsqrt().expand_as(part) for part in parts])
+    z, found = (unit - centre) * scale, (heads / scale).T
+    gradient = z.T @ (weights[:, None] * (z @ found - targets)) + 0.3 * found
+    assert gradient.abs().max() < 1e-3
+
+
+@pytest.mark.parametrize("per_class", [3, 20])
+def test_the_folds_answer_like_separate_fits(per_class):
+    labels, trusts = site(per_class, shift=1.0), [few_labels.TRUST, 0.0]
+    is_left_out = few_labels._folds(labels) == 1
+    for trust, found in zip(trusts, few_labels.left_out_by_trust(labels, trusts), strict=True):
+        expected = answers(fit(labels.take(~is_left_out), trust=trust), labels.take(is_left_out))
+        torch.testing.assert_close(found[is_left_out], expected, atol=1e-3, rtol=0)
+
+
+def test_the_check_and_the_fit_multiply_the_features_once(monkeypatch):
+    products, gram = [], shared_ridge._gram
+    monkeypatch.setattr(shared_ridge, "_gram", lambda *given: products.append(gram(*given)))
+    labels = site(5)
+    assert checked(labels, NOBODY)[0] and fit(labels) and len(products) == 1
 
 
 def test_the_check_is_not_fooled_by_frames_of_one_patient():

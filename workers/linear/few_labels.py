@@ -6,16 +6,17 @@ images cannot choose them. docs/adapt.md has the measurements.
 """
 
 import math
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
+from functools import cached_property
 
 import torch
 from torch import nn
-from torch.nn import functional
 
 from quorate.workers.inference._temperature import confidence
 from quorate.workers.linear.own_model import image_weights, indicators
 from quorate.workers.linear.personal_model import PersonalModel, with_new_classes
+from quorate.workers.linear.shared_ridge import SharedRidge
 from quorate.workers.tensors import Tensors
 
 TRUST = 0.5
@@ -53,19 +54,18 @@ class Labels:
         """Some of the images."""
         return Labels(self.logits[mask], self.x[mask], self.y[mask], self.units[mask], self.classes, self.widths)
 
+    @cached_property
+    def ridge(self) -> SharedRidge:
+        """What all fits to these images share."""
+        return SharedRidge(self.x, self.widths, PENALTY)
+
 
 def fit(labels: Labels, *, trust: float = TRUST, temperature: float = 1.0) -> Tensors:
     """The tensors of a PersonalModel. A class without labels keeps its probability from the given model.
 
     trust: 0 gives the model of the labels alone, which never names such a class.
     """
-    is_labelled = labels.y.bincount(minlength=labels.classes) > 0
-    sharpness = SHARPNESS * math.log(2 * int(is_labelled.sum())) / temperature
-    tensors = {name: sharpness * t for name, t in _correction(labels, is_labelled, trust).items()}
-    tensors["bias"] = tensors["bias"].masked_fill(~is_labelled, NEVER)
-    if not trust or is_labelled.all():
-        return tensors
-    return tensors | {"kept": (~is_labelled).float(), "doubt": torch.zeros(1)}
+    return _fits(labels, torch.ones_like(labels.y, dtype=torch.bool), [trust], temperature)[0]
 
 
 def answers(tensors: Tensors, labels: Labels) -> torch.Tensor:
@@ -75,9 +75,15 @@ def answers(tensors: Tensors, labels: Labels) -> torch.Tensor:
 
 def left_out_answers(labels: Labels, trust: float = TRUST) -> torch.Tensor:
     """For each image, the logits of a model that has seen neither it nor its group. It needs two or more groups."""
-    folds, found = _folds(labels), torch.empty(len(labels.y), labels.classes)
+    return left_out_by_trust(labels, [trust])[0]
+
+
+def left_out_by_trust(labels: Labels, trusts: Sequence[float]) -> torch.Tensor:
+    """The `left_out_answers` for each trust, (T, N, classes). They take no longer than those for one."""
+    folds, found = _folds(labels), torch.empty(len(trusts), len(labels.y), labels.classes)
     for fold in set(folds.tolist()):
-        found[folds == fold] = answers(fit(labels.take(folds != fold), trust=trust), labels.take(folds == fold))
+        left_out = labels.take(folds == fold)
+        found[:, folds == fold] = torch.stack([answers(one, left_out) for one in _fits(labels, folds != fold, trusts)])
     return found
 
 
@@ -94,20 +100,33 @@ def _folds(labels: Labels) -> torch.Tensor:
     return torch.tensor([fold_of[unit] for unit in labels.units.tolist()])
 
 
-def _correction(labels: Labels, is_labelled: torch.Tensor, trust: float) -> Tensors:
-    """The factor for the given logits, and the head that is added to them. Each class counts the same."""
-    weights = image_weights(labels.y, balanced=True)
-    shares = weights / len(weights)
+def _fits(labels: Labels, is_used: torch.Tensor, trusts: Sequence[float], temperature: float = 1.0) -> list[Tensors]:
+    """For each trust, the `fit` to some of the images."""
+    is_labelled = labels.y[is_used].bincount(minlength=labels.classes) > 0
+    sharpness = SHARPNESS * math.log(2 * int(is_labelled.sum())) / temperature
+    fits = []
+    for trust, correction in zip(trusts, _corrections(labels, is_used, is_labelled, trusts), strict=True):
+        tensors = {name: sharpness * t for name, t in correction.items()}
+        tensors["bias"] = tensors["bias"].masked_fill(~is_labelled, NEVER)
+        if trust and not is_labelled.all():
+            tensors |= {"kept": (~is_labelled).float(), "doubt": torch.zeros(1)}
+        fits.append(tensors)
+    return fits
+
+
+def _corrections(
+    labels: Labels, is_used: torch.Tensor, is_labelled: torch.Tensor, trusts: Sequence[float]
+) -> Iterator[Tensors]:
+    """For each trust, the factor for the given logits, and the head that is added to them. Classes count the same."""
+    weights = torch.zeros(len(labels.y)).masked_scatter(is_used, image_weights(labels.y[is_used], balanced=True))
+    shares = weights / is_used.sum()
     targets = _centred(indicators(labels.y, labels.classes), shares, is_labelled)
     logits = with_new_classes(labels.logits, labels.classes)
     scores = _centred(logits, shares, is_labelled)
-    factor = trust * _spread(targets, shares) / _spread(scores, shares).clamp(min=1e-3)
-
-    x = functional.normalize(labels.x, dim=1)
-    centre = shares @ x
-    scale = _standardising(x - centre, shares, labels.widths)
-    weight = _ridge((x - centre) * scale, targets - factor * scores, weights).T * scale
-    return {"factor": factor.reshape(1), "weight": weight, "bias": -factor * (shares @ logits) - weight @ centre}
+    factors = [trust * _spread(targets, shares) / _spread(scores, shares).clamp(min=1e-3) for trust in trusts]
+    heads, centre = labels.ridge.fit(torch.cat([targets - factor * scores for factor in factors], dim=1), weights)
+    for factor, weight in zip(factors, torch.split(heads, labels.classes), strict=True):
+        yield {"factor": factor.reshape(1), "weight": weight, "bias": -factor * (shares @ logits) - weight @ centre}
 
 
 def _centred(scores: torch.Tensor, shares: torch.Tensor, is_labelled: torch.Tensor) -> torch.Tensor:
@@ -118,20 +137,3 @@ def _centred(scores: torch.Tensor, shares: torch.Tensor, is_labelled: torch.Tens
 
 def _spread(centred: torch.Tensor, shares: torch.Tensor) -> torch.Tensor:
     return (shares @ centred.square().sum(dim=1)).sqrt()
-
-
-def _standardising(centred: torch.Tensor, shares: torch.Tensor, widths: Sequence[int]) -> torch.Tensor:
-    """A factor for each number of a feature, after which all parts vary equally and the variances add up to 1."""
-    parts = torch.split(shares @ centred.square(), list(widths))
-    variances = torch.cat([part.sum().expand_as(part) for part in parts])
-    return (len(parts) * variances).clamp(min=1e-6).rsqrt()
-
-
-def _ridge(z: torch.Tensor, targets: torch.Tensor, weights: torch.Tensor) -> torch.Tensor:
-    """The coefficients (D, K), through the smaller of the two systems of equations."""
-    z, targets = (weights.sqrt()[:, None] * t for t in (z, targets))
-    is_few = len(z) <= z.shape[1]
-    gram = (z @ z.T if is_few else z.T @ z).double()
-    gram.diagonal().add_(PENALTY)
-    solved: torch.Tensor = torch.linalg.solve(gram, (targets if is_few else z.T @ targets).double()).float()
-    return z.T @ solved if is_few else solved

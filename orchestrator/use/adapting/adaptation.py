@@ -30,7 +30,7 @@ from quorate.workers.tensors import Tensors
 from quorate.workers.training import one_thread
 
 MOST_IMAGES = 10_000
-"""The check fits 20 models, whose time grows with the square of this number. For more images, train a run."""
+"""Each fold of the check solves a system with an equation per image or feature. For more images, train a run."""
 
 
 @dataclass(frozen=True)

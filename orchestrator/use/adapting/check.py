@@ -31,8 +31,7 @@ def checked(labels: Labels, is_seen: torch.Tensor) -> tuple[AdaptationCheck | No
     scored = labels.take(is_scored)
     if len(set(scored.units.tolist())) < FEWEST_UNITS or len(set(scored.y.tolist())) < 2:
         return None, 1.0
-    adapted = few_labels.left_out_answers(labels)[is_scored]
-    alone = few_labels.left_out_answers(labels, trust=0.0)[is_scored]
+    adapted, alone = few_labels.left_out_by_trust(labels, [few_labels.TRUST, 0.0])[:, is_scored]
     check = AdaptationCheck(
         images=len(scored.y), given=_gain(scored.logits, adapted, scored), alone=_gain(alone, adapted, scored)
     )
