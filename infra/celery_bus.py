@@ -16,7 +16,8 @@ from quorate.infra.clock import Clock
 from quorate.infra.redis_state import PASSWORD, client, is_permanent, store_errors
 from quorate.infra.tls import _RENEW, HINT, _is_out_of_date, certificate_error
 from quorate.schemas.errors import BusError, ConfigError, SettingsError, StoreError
-from quorate.schemas.messages import Task, TaskReference
+from quorate.schemas.messages import STARTING, Task, TaskReference
+from quorate.schemas.rounds import stretched
 
 SENDER = __version__
 """Tells workers which fields this loop understands (see `to_loop`)."""
@@ -57,7 +58,8 @@ class CeleryBus:
         message; ConfigError if the task is too large or its deadline too long.
         """
         text = task.model_dump_json()
-        soft = max(1, math.ceil(task.deadline_s))
+        may_go_on = site and task.kind in STARTING  # the run waits for as long as such a task advances
+        soft = max(1, math.ceil(stretched(task.deadline_s) if may_go_on else task.deadline_s))
         if (size := len(text.encode())) > LARGEST:
             raise ConfigError(f"{task.task_id}: {size} bytes of JSON, at most {LARGEST} can be sent")
         if task.deadline_s > LONGEST_S:

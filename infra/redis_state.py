@@ -213,19 +213,23 @@ class RedisState:
         with store_errors("forget"):
             self._redis.delete(key(run, "value"), key(run, "flags"))
 
-    def beat(self, run: str, attempt_id: str, ttl_s: float) -> None:
+    def beat(self, run: str, attempt_id: str, ttl_s: float, note: str = "") -> None:
         """As StateStore."""
         with store_errors("beat"):
-            self._redis.set(key(run, "beat", attempt_id), "1", px=_ms(ttl_s))
+            self._redis.set(key(run, "beat", attempt_id), note, px=_ms(ttl_s))
 
     def beating(self, run: str, attempt_ids: Iterable[str]) -> set[str]:
         """As StateStore."""
+        return set(self.notes(run, attempt_ids))
+
+    def notes(self, run: str, attempt_ids: Iterable[str]) -> dict[str, str]:
+        """As StateStore."""
         ids = list(attempt_ids)
         if not ids:
-            return set()
+            return {}
         with store_errors("beat"):
             values = self._redis.mget([key(run, "beat", id) for id in ids])
-        return {id for id, value in zip(ids, values, strict=True) if value is not None}
+        return {id: str(value) for id, value in zip(ids, values, strict=True) if value is not None}
 
 
 def _version(connection: redis.Redis) -> str:

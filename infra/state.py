@@ -59,8 +59,11 @@ class StateStore(Protocol):
     def forget(self, run: str) -> None:
         """Remove the value and the flags of a run that has ended."""
 
-    def beat(self, run: str, attempt_id: str, ttl_s: float) -> None:
+    def beat(self, run: str, attempt_id: str, ttl_s: float, note: str = "") -> None:
         """A heartbeat: a worker is working on this attempt at a task. It is valid for `ttl_s` seconds."""
+
+    def notes(self, run: str, attempt_ids: Iterable[str]) -> dict[str, str]:
+        """The notes of those that have a valid heartbeat."""
 
     def beating(self, run: str, attempt_ids: Iterable[str]) -> set[str]:
         """Which of these have a valid heartbeat."""
@@ -135,8 +138,12 @@ class FileState:
                 path.unlink(missing_ok=True)
             self._path(f"{run}.json").unlink(missing_ok=True)
 
-    def beat(self, run: str, attempt_id: str, ttl_s: float) -> None:
+    def beat(self, run: str, attempt_id: str, ttl_s: float, note: str = "") -> None:
         """Nothing to do: the loop and the worker are the same process."""
+
+    def notes(self, run: str, attempt_ids: Iterable[str]) -> dict[str, str]:
+        """Always empty, like `beating`."""
+        return {}
 
     def beating(self, run: str, attempt_ids: Iterable[str]) -> set[str]:
         """Always empty, because a task in this process is done before the loop can ask."""

@@ -243,6 +243,10 @@ DISCLOSURES = (
         },
     ),
     Disclosure(
+        "what a worker is busy with, such as reading features, and what percentage of that is done",
+        {"Activity": "work percent"},
+    ),
+    Disclosure(
         "why a task failed, without paths or anything about the data",
         {
             "TaskFailure": "wire run task_id attempt code message unreadable refused pending",

@@ -16,6 +16,13 @@ FLOOR = 4
 """The default of `floor`, unless there are too few sites for it."""
 SLOW_DEADLINES, LONGEST_TASK_S = 10, 21_000.0
 """With `min_updates`, a slow owner has so many deadlines for a task, but not longer than a broker waits."""
+IMAGES_PER_DEADLINE = 500
+"""A large site has a deadline for each so many of its images."""
+
+
+def stretched(deadline_s: float, deadlines: float = SLOW_DEADLINES) -> float:
+    """The seconds of so many deadlines, as far as a broker waits, but at least those of one."""
+    return max(deadline_s, min(deadlines * deadline_s, LONGEST_TASK_S))
 
 
 def counts_for(clients: int, least: int = 1, *, spares_one: bool = True) -> dict[str, int]:
@@ -95,5 +102,12 @@ class Rounds(Frozen):
     @property
     def slow_task_s(self) -> float:
         """How long a task may take if its owner is known to be working on it."""
-        longer_s = min(SLOW_DEADLINES * self.deadline_s, LONGEST_TASK_S) if self.min_updates else 0.0
-        return max(self.deadline_s, longer_s)
+        return stretched(self.deadline_s) if self.min_updates else self.deadline_s
+
+    def working_s(self, images: int) -> float:
+        """`slow_task_s` for a task that goes through so many images."""
+        return max(self.slow_task_s, stretched(self.deadline_s, images / IMAGES_PER_DEADLINE))
+
+    def queued_s(self, images: int) -> float:
+        """`task_ttl_s` for such a task, which may wait behind two like it."""
+        return max(self.task_ttl_s, 2 * self.working_s(images)) if self.min_updates else self.task_ttl_s

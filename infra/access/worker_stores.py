@@ -37,9 +37,9 @@ class SiteState(RedisState):
         super().__init__(url)
         self.site = site
 
-    def beat(self, run: str, attempt_id: str, ttl_s: float) -> None:
+    def beat(self, run: str, attempt_id: str, ttl_s: float, note: str = "") -> None:
         """As StateStore. It counts only for a task of this site."""
-        super().beat(run, site_beat(self.site, attempt_id), ttl_s)
+        super().beat(run, site_beat(self.site, attempt_id), ttl_s, note)
 
     def acquire(self, run: str, owner: str, ttl_s: float) -> bool:
         """As StateStore."""

@@ -7,6 +7,7 @@ from math import inf
 from quorate.orchestrator.engine import stragglers
 from quorate.orchestrator.engine.run_state import RunState
 from quorate.orchestrator.engine.task_state import TaskState
+from quorate.schemas.activity import Activity
 from quorate.schemas.events import Trouble, way_out
 from quorate.schemas.run_records import Event, OpenTask
 
@@ -18,7 +19,11 @@ WORKING_S = 5.0
 
 
 def at_start(
-    tasks: Iterable[OpenTask], now: float, until: float, excuses: Mapping[str, str] | None = None
+    tasks: Iterable[OpenTask],
+    now: float,
+    until: float,
+    excuses: Mapping[str, str] | None = None,
+    activity_of: Callable[[OpenTask], Activity | None] = lambda _: None,
 ) -> Event | None:
     """The sites that have not described themselves yet, or the worker that makes version 0; None if there are none.
 
@@ -26,11 +31,12 @@ def at_start(
     """
     who = []
     for task in tasks:
-        if task.kind == "encode":  # more of these may follow, so the end is not known
-            continue
+        activity = activity_of(task)
+        if task.kind == "encode" and not (activity and activity.work == "reading features"):
+            continue  # more of these may follow, so the end is not known
         name = f"site {task.site}" if task.site else "the pool"
         why = (excuses or {}).get(task.task_id, "no worker has taken the task yet")
-        who.append(f"{name} ({why})" if task.started_at is None else name)
+        who.append(f"{name} ({why})" if task.started_at is None else _doing(name, activity))
     return _waiting(who, now, 0, until)
 
 
@@ -47,16 +53,31 @@ def in_round(state: RunState, now: float, offline_at: Callable[[str | None], flo
         return paused
     groups = () if state.has_last_version() else state.rounds
     if slow := [task for group in groups for task in stragglers.awaited_tasks(state, group, now)]:
-        names = {name for task in slow for name in task.clients or _with_reasons(state, [task.site or ""], {})}
-        return _waiting(sorted(names), now, state.version, end_of(slow))
+        return _waiting(_names(state, slow), now, state.version, end_of(slow))
     asked = [task for task in state.open.values() if task.kind == "train" and not state.lag(task)]
     if asked and groups:
-        clients = sorted({client for task in asked for client in task.clients})
         deadline = max(state.rounds[task.group].opened_at for task in asked) + state.spec.deadline_s
-        return _waiting(clients, now, state.version, deadline)
+        return _waiting(_names(state, asked), now, state.version, deadline)
     tasks = [task for task in state.open.values() if task.kind in ("evaluate", "merge")]
     who = [f"{'the evaluation' if t.kind == 'evaluate' else 'the merge'} by {t.site or 'the pool'}" for t in tasks]
-    return _waiting(who, now, state.version, end_of(tasks))
+    return _waiting(list(map(_doing, who, map(state.activity_of, tasks))), now, state.version, end_of(tasks))
+
+
+def _names(state: RunState, tasks: Iterable[OpenTask]) -> list[str]:
+    """The clients of the tasks, or the sites that have none yet. A site may still be busy with an earlier task."""
+    busy = {t.site: activity for t in state.open.values() if t.site and (activity := state.activity_of(t))}
+    names = set[str]()
+    for task in tasks:
+        activity, site = state.activity_of(task) or busy.get(task.site or ""), task.site or ""
+        if task.clients or activity:
+            names.update(_doing(name, activity) for name in task.clients or [site])
+        else:
+            names.update(_with_reasons(state, [site], {}))
+    return sorted(names)
+
+
+def _doing(name: str, activity: Activity | None) -> str:
+    return f"{name} ({activity})" if activity else name
 
 
 def in_pause(tasks: TaskState, now: float) -> Event | None:

@@ -13,6 +13,7 @@ from quorate.infra.stream import START
 from quorate.orchestrator.engine.task_state import TaskState
 from quorate.orchestrator.simulation.simulator import Simulator
 from quorate.orchestrator.storage.lease import Lease
+from quorate.schemas.activity import Activity
 from quorate.schemas.messages import attempt_id
 from quorate.schemas.run_records import OpenTask
 
@@ -69,7 +70,11 @@ class LivenessMonitor:
     def check_health(self, tasks: TaskState, lease: Lease) -> tuple[list[OpenTask], list[tuple[OpenTask, str]]]:
         """Renew the lease, and `check` the unanswered tasks. Workers in this process have no heartbeats."""
         self.renew(tasks, lease)
-        return ([], []) if self.is_virtual else self.check(tasks.unanswered(), self.bus.clock.now())
+        if self.is_virtual:
+            return [], []
+        unanswered, now = tasks.unanswered(), self.bus.clock.now()
+        tasks.note_activities(self._activities([task for task in unanswered if task.started_at is not None]), now)
+        return self.check(unanswered, now)
 
     @property
     def is_virtual(self) -> bool:
@@ -86,9 +91,15 @@ class LivenessMonitor:
         return started, [(task, WORKER_GONE) for task in dead] + [(task, "lost on the way") for task in lost]
 
     def _alive(self, attempts: Attempts) -> set[str]:
-        """Attempts with a heartbeat. That of a site with its own Redis user counts only for the site's tasks."""
-        of_sites = {site_beat(task.site, id): id for id, task in attempts.items() if task.site}
-        return {of_sites.get(id, id) for id in self.state.beating(self.run, [*attempts, *of_sites])}
+        """Attempts with a heartbeat."""
+        beats = {beat: id for id, task in attempts.items() for beat in _beats(task)}
+        return {beats[beat] for beat in self.state.beating(self.run, beats)}
+
+    def _activities(self, tasks: Iterable[OpenTask]) -> dict[str, Activity]:
+        """What the heartbeats of these tasks say, by the id of the task."""
+        beats = {beat: task.task_id for task in tasks for beat in _beats(task)}
+        notes = self.state.notes(self.run, beats) if beats else {}
+        return {beats[beat]: found for beat, note in notes.items() if (found := Activity.in_heartbeat(note))}
 
     def _without_worker(self, attempts: Attempts, alive: set[str], now: float) -> list[OpenTask]:
         """Started tasks whose worker is dead."""
@@ -113,3 +124,9 @@ class LivenessMonitor:
     def _is_overtaken(self, task: OpenTask) -> bool:
         """Whether a later task has left the queue. A task that was sent again is in the queue after later ones."""
         return task.attempt == 1 and task.asked_at < self.last_taken.get(task.site, task.asked_at)
+
+
+def _beats(task: OpenTask) -> list[str]:
+    """The ids that its heartbeats may have. That of a site with its own Redis user counts only for the site's tasks."""
+    id = attempt_id(task.task_id, task.attempt)
+    return [id, site_beat(task.site, id)] if task.site else [id]

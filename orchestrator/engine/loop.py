@@ -62,7 +62,7 @@ class Loop:
         aggregation = Aggregation(plan, commits, state, self.admission, self.protected, lease)
         self.versions = Versions(plan, commits, state, self.admission, aggregation, protected=self.protected)
         self.refinement = Refinement(plan, runtime.blobs, state, aggregation, instant=self.virtual)
-        self.publisher = Publisher(self.run, plan.experiment, runtime.blobs, runtime.bus)
+        self.publisher = Publisher(self.run, plan.experiment, runtime.blobs, runtime.bus, images_of=state.images_of)
         self.decisions = DecisionLog(
             runtime, state, self.publisher, self.versions, self.refinement,
             protected=self.protected, instant=self.virtual, after_commit=self._clean_up,

@@ -28,6 +28,7 @@ from quorate.schemas.messages import (
     UploadTarget,
 )
 from quorate.schemas.privacy import Protection
+from quorate.schemas.rounds import stretched
 from quorate.schemas.run_records import OpenTask
 
 OUTPUTS = {"describe": "description", "init": "state", "merge": "model"}
@@ -36,13 +37,17 @@ OUTPUTS = {"describe": "description", "init": "state", "merge": "model"}
 
 @dataclass
 class Publisher:
-    """Publishes the tasks of one run. documents: keys of the tasks that lie in the store."""
+    """Publishes the tasks of one run. documents: keys of the tasks that lie in the store.
+
+    images_of: as in `TaskState`.
+    """
 
     run: str
     experiment: Experiment
     blobs: BlobStore
     bus: Bus
     documents: set[str] = field(default_factory=set)
+    images_of: Callable[[OpenTask], int] = field(default=lambda _: 0, kw_only=True)
 
     def send(
         self,
@@ -61,18 +66,19 @@ class Publisher:
         if protection and task.kind in ("train", "describe"):
             message = message.model_copy(update={"protection": protection})
         text = message.model_dump_json().encode()
+        is_small = len(text) <= LARGEST
         try:
-            self.bus.send(message if len(text) <= LARGEST else self.reference(message, text), task.site)
+            self.bus.send(message if is_small else self.reference(message, text, self.images_of(task)), task.site)
         except BusError:
             return False
         return True
 
-    def reference(self, task: Task, text: bytes) -> TaskReference:
+    def reference(self, task: Task, text: bytes, images: int = 0) -> TaskReference:
         """Store the document of a task, and return a reference to it. Raises BlobError."""
         key = keys.task_document(self.run, task.task_id, task.attempt, digest(text))
         blob = put_once(self.blobs, key, text)
         self.documents.add(key)
-        ttl = self._ttl(task.kind)
+        ttl = self._ttl(task.kind, images)
         facts = task.model_dump(include=set(Header.model_fields))
         return TaskReference(**facts, label=task.label, document=readable(self.blobs, blob, ttl))
 
@@ -92,17 +98,20 @@ class Publisher:
         The grant of the setting ends earlier: when the loop stops waiting for a task that no worker has begun. The last
         evaluation brings a site its model, so it can be done for a week, which is the longest that S3 grants.
         """
-        begun = WEEK_S if is_last and task.site and task.kind == "evaluate" else self._ttl(task.kind)
-        deadline_s = self.experiment.rounds.slow_task_s if task.site else self.experiment.rounds.deadline_s
-        ttl = begun if task.kind in STARTING else begun + deadline_s
+        rounds, images = self.experiment.rounds, self.images_of(task)
+        begun = WEEK_S if is_last and task.site and task.kind == "evaluate" else self._ttl(task.kind, images)
+        deadline_s = rounds.working_s(images) if task.site else rounds.deadline_s
+        ttl = begun + deadline_s
+        if task.kind in STARTING:
+            deadline_s = self.experiment.start_s
+            ttl = begun + stretched(deadline_s) if task.site else begun
         inputs = {"model": model} | task.inputs
         return Task(
             run=self.run, task_id=task.task_id, attempt=task.attempt, kind=task.kind, base=task.base, group=task.group,
             clients=tuple(self._slot(task, client, ttl) for client in task.clients),
             setting=readable(self.blobs, setting, begun),
             inputs={name: readable(self.blobs, blob, ttl) for name, blob in inputs.items() if blob},
-            outputs=self._outputs(task, ttl), seed=self.experiment.seed, stacked=task.stacked,
-            deadline_s=self.experiment.start_s if task.kind in STARTING else deadline_s,
+            outputs=self._outputs(task, ttl), seed=self.experiment.seed, stacked=task.stacked, deadline_s=deadline_s,
         )  # fmt: skip
 
     def _slot(self, task: OpenTask, client: str, ttl: float) -> ClientSlot:
@@ -131,5 +140,5 @@ class Publisher:
         name = OUTPUTS.get(task.kind)
         return {name: upload_target(self.blobs, keys.start(self.run, task.task_id, task.attempt), ttl)} if name else {}
 
-    def _ttl(self, kind: Kind) -> float:
-        return self.experiment.start_s if kind in STARTING else self.experiment.rounds.task_ttl_s
+    def _ttl(self, kind: Kind, images: int) -> float:
+        return self.experiment.start_s if kind in STARTING else self.experiment.rounds.queued_s(images)

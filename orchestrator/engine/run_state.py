@@ -102,6 +102,14 @@ class RunState(TaskState):
         """Whether the current version ends the run."""
         return self.version >= self.spec.versions or bool(self.stopped) or not self.trains
 
+    def images_of(self, task: OpenTask) -> int:
+        """Those of its site. Without `min_updates` only the last evaluation has any: more time changes no model."""
+        is_last = task.kind == "evaluate" and task.base == self.version and self.has_last_version()
+        if not (task.site and (self.spec.min_updates or is_last)):
+            return 0
+        own = (d.clients | d.held_out for d in self.commit.descriptions if d.site == task.site)
+        return sum(split.images for splits in own for split in splits.values())
+
     def free_clients(self, group: str = ALL) -> list[str]:
         """Clients of the group that may be asked, sorted.
 

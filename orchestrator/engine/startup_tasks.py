@@ -24,6 +24,7 @@ from quorate.schemas.events import Trouble
 from quorate.schemas.experiment import START_S
 from quorate.schemas.messages import BlobRef, Manifest, TaskFailure
 from quorate.schemas.privacy import Protection
+from quorate.schemas.rounds import stretched
 from quorate.schemas.run_records import OpenTask
 
 ABSENT_S = 30.0
@@ -97,7 +98,7 @@ class StartupTasks(TaskState):
         self, seconds: float, has_plenty: Callable[[], bool], is_doomed: Callable[[Collection[str]], bool]
     ) -> None:
         began = self.clock.now()
-        while self.open and (now := self.clock.now()) < began + seconds:
+        while self.open and (now := self.clock.now()) < (end := self._extended(began + seconds)):
             if all(task.site in self.offline for task in self.open.values()) and not self.awaits_offline():
                 return
             is_idle = all(task.started_at is None for task in self.open.values())
@@ -105,7 +106,16 @@ class StartupTasks(TaskState):
                 return
             if now >= began + DOOMED_S and is_idle and is_doomed(self._open_sites()):
                 return
-            self._take_turn(began + seconds)
+            self._take_turn(end)
+
+    def _extended(self, end: float) -> float:
+        """The end of a wait. A site that works has `start_s` from its last advance, but ten times that at most."""
+        ends = (
+            min(self.advanced_at(task) + self.start_s, task.started_at + stretched(self.start_s))
+            for task in self.open.values()
+            if task.site and task.started_at is not None
+        )
+        return max([end, *ends])
 
     def _pause(self, silent: set[str], needs: Callable[[Collection[str]], bool], pause_s: float) -> None:
         """Wait while the run needs those of these sites that have open tasks, at most for `pause_s`."""
@@ -128,7 +138,7 @@ class StartupTasks(TaskState):
         if self.lease.renewal_due():
             self._check_health(now)
             paused = awaited_clients.in_pause(self, now)
-            waiting = paused or awaited_clients.at_start(self.open.values(), now, until, self.excuses)
+            waiting = paused or awaited_clients.at_start(self.open.values(), now, until, self.excuses, self.activity_of)
             self.journal.announce(awaited_clients.with_troubles(waiting, self, self.run))
         due = self.unsent(now)
         self.mark_sent([t.task_id for t in due if self.publisher.send(t, self.setting, None, self._protection)])

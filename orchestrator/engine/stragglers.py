@@ -11,6 +11,7 @@ from statistics import median_low
 from quorate.orchestrator.engine.run_state import RunState
 from quorate.schemas.experiment import START_S
 from quorate.schemas.messages import STILL_ENCODING
+from quorate.schemas.rounds import LONGEST_TASK_S
 from quorate.schemas.run_records import OpenTask
 
 MAX_ENCODING_ATTEMPTS = 200
@@ -31,7 +32,8 @@ def awaited_tasks(state: RunState, group: str, now: float) -> list[OpenTask]:
     nearly_stale = [task for task in live if state.lag(task) >= state.spec.max_staleness]
     last_chance = [task for task in live if max(_lacking(state, client) for client in task.clients) >= versions_left]
     may_join_later = state.spec.max_staleness and state.spec.min_updates + 1 < versions_left
-    return nearly_stale + last_chance + ([] if may_join_later else joining)
+    dominant = [task for task in live if _is_dominant(state, task)]
+    return nearly_stale + last_chance + dominant + ([] if may_join_later else joining)
 
 
 def awaited_until(state: RunState, group: str, now: float) -> float | None:
@@ -96,7 +98,9 @@ def given_up_at(state: RunState, task: OpenTask) -> float:
     excuse = state.excuses.get(task.task_id)
     if excuse and not may_keep_encoding(state, task, excuse):
         return -inf
-    return (task.started_at or task.asked_at) + max(state.spec.task_ttl_s, START_S)
+    began = task.started_at or task.asked_at
+    since = min(max(began, state.advanced_at(task)), began + LONGEST_TASK_S)
+    return since + max(state.spec.task_ttl_s, START_S)
 
 
 def _live_tasks(state: RunState) -> list[OpenTask]:
@@ -112,6 +116,14 @@ def _live_clients(state: RunState, away: Collection[str]) -> set[str]:
     willing = (client for group in state.rounds for client in state.willing_clients(group))
     online = {client for client in willing if state.roster.sites[client] not in state.offline}
     return {client for client in online if client not in away and not state.ledger.is_failing(client)}
+
+
+def _is_dominant(state: RunState, task: OpenTask) -> bool:
+    """Whether the task is of a large site with most of the images. Rounds without it would use up the versions."""
+    images = state.images_of(task)
+    if state.spec.working_s(images) <= state.spec.slow_task_s:
+        return False
+    return 2 * images > sum(split.images for d in state.commit.descriptions for split in d.clients.values())
 
 
 def _lacking(state: RunState, client: str) -> int:

@@ -3,7 +3,7 @@
 The base of the run's state (engine.run_state). No I/O, no clock; knows neither updates nor ledger.
 """
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from math import inf
 from typing import Any
@@ -13,6 +13,7 @@ from quorate.infra.stream import START
 from quorate.orchestrator.engine import groups
 from quorate.orchestrator.engine.round_rule import share
 from quorate.orchestrator.storage.journal import Journal
+from quorate.schemas.activity import Activity
 from quorate.schemas.decisions import Postponed, Resent
 from quorate.schemas.events import Trouble
 from quorate.schemas.experiment import Rounds
@@ -42,6 +43,7 @@ class TaskState:
     excuses: why open tasks were postponed. refused: why sites do not take part. offline: see `site_monitor`.
     troubles: by site, what its last answer has shown that its owner must do. They are only displayed.
     has_newcomers: a site has just joined, and is asked in the open round.
+    activities: by task, what its worker has last said that it does, and since when. Only a living loop knows them.
     cursor: the last entry of the stream that was taken in.
     """
 
@@ -62,6 +64,7 @@ class TaskState:
     troubles: dict[str, Trouble] = field(default_factory=dict, compare=False)
     offline: frozenset[str] = field(default=frozenset(), kw_only=True)
     has_newcomers: bool = field(default=False, kw_only=True)
+    activities: dict[str, tuple[Activity, float]] = field(default_factory=dict, compare=False, kw_only=True)
 
     def __post_init__(self) -> None:
         self.open, self.held = TimerQueue(self.expires_at), TimerQueue(self.admissible_at)
@@ -138,18 +141,38 @@ class TaskState:
             return inf
         if task.started_at is not None:
             return task.started_at + self._time_limit(task)
-        due = task.asked_at + self.spec.task_ttl_s
+        due = task.asked_at + self.spec.queued_s(self.images_of(task))
         return max(due, self.pause.until) if self.pause and task.site in self.pause.sites else due
 
     def expiry_reason(self, task: OpenTask) -> str:
         """Why a task has expired, for the journal."""
         if task.started_at is None:
-            return f"deadline: no worker has begun it within {self.spec.task_ttl_s:g} s"
+            return f"deadline: no worker has begun it within {self.spec.queued_s(self.images_of(task)):g} s"
         return overdue(self._time_limit(task))
 
     def _time_limit(self, task: OpenTask) -> float:
         """The seconds that a started task has. A simulated client is working while its answer is held back."""
-        return self.spec.slow_task_s if task.site or task.task_id in self.held else self.spec.deadline_s
+        is_working = task.site or task.task_id in self.held
+        return self.spec.working_s(self.images_of(task)) if is_working else self.spec.deadline_s
+
+    def images_of(self, task: OpenTask) -> int:
+        """The images for which a task gets more time. Before version 0 none do."""
+        return 0
+
+    def note_activities(self, heard: Mapping[str, Activity], now: float) -> None:
+        """Note what workers say that they do, by task. A task advances when that changes."""
+        known = {name: said for name, said in self.activities.items() if name in self.open}
+        changed = {name: (new, now) for name, new in heard.items() if name not in known or known[name][0] != new}
+        self.activities = known | changed
+
+    def advanced_at(self, task: OpenTask) -> float:
+        """When a task has last advanced; minus infinity if its worker does not say."""
+        return self.activities[task.task_id][1] if task.task_id in self.activities else -inf
+
+    def activity_of(self, task: OpenTask) -> Activity | None:
+        """What the worker of a task does, if there is one that says so."""
+        is_known = task.started_at is not None and task.task_id in self.activities
+        return self.activities[task.task_id][0] if is_known else None
 
     def hold(self, held: Held) -> None:
         """Keep an answer until it may be admitted."""

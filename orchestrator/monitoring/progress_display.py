@@ -25,6 +25,7 @@ from quorate.schemas.messages import ALL, OVERDUE, Split
 from quorate.schemas.run_records import Event
 from quorate.schemas.short_names import short_names, shortened
 from quorate.schemas.totals import Totals
+from quorate.workers import activity
 from quorate.workers.data.encoding_progress import REPORT_EVERY_S, EncodingRate, Step
 
 SHOWN_REPEATS = 3
@@ -342,10 +343,11 @@ class ProgressDisplay(LiveDisplay):
         return (f"  t={seconds:.1f} s" if seconds > 0 else "") + self.spent
 
     def _activity(self) -> str:
-        """Whom the run waits for and how much longer at most, or that images are being encoded."""
+        """Whom the run waits for and how much longer at most, or what this process has been busy with for a while."""
         now = time.monotonic()
         if not self.waiting or now - self.waiting_since >= CURRENT_S:
-            return self.encoding
+            busy = activity.current() if now - self.last_event >= CURRENT_S else None
+            return self.encoding if not busy or busy.work == "encoding images" else f"working: {busy}"
         if self.waiting_until is None:
             return f"paused: waiting for {self.waiting}"
         return f"waiting for {self.waiting}, at most {max(0.0, self.waiting_until - now):.0f} s more"
@@ -375,8 +377,8 @@ class ProgressDisplay(LiveDisplay):
             bars.add_row(name, ProgressBar(wanted or 1, min(done, wanted), width=40), f"{done}/{wanted}")
         passed = 0.0 if self.totals.started.virtual else time.monotonic() - self.last_event  # also between events
         shown = max(self.totals.evaluations.accuracies, default=0)
-        activity = self._activity() or f"accuracy of version {shown}: {self._accuracy(shown)}"
+        status = self._activity() or f"accuracy of version {shown}: {self._accuracy(shown)}"
         warnings = [line for line in self.passing[:-_MOST_PASSING] if line.startswith("warning: ")]
         above = [*warnings[:SHOWN_REPEATS], *self.passing[-_MOST_PASSING:]] or [f"run {self.run}"]
-        below = filter(None, ((self._counts() + self._used(passed)).strip(), self._shown(activity)))
+        below = filter(None, ((self._counts() + self._used(passed)).strip(), self._shown(status)))
         return Group(*map(Text, above), bars, *map(Text, below))

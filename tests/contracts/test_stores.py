@@ -408,6 +408,8 @@ class TestRedisState:
         redis.beat(run, "v1.b.1", 0.05)
         assert redis.beating(run, ["v1.c.1", "v1.a.1"]) == {"v1.a.1"}
         assert eventually(lambda: redis.beating(run, ["v1.b.1"]) == set())
+        redis.beat(run, "v1.d.1", 60, "reading")
+        assert redis.notes(run, ["v1.a.1", "v1.b.1", "v1.d.1"]) == {"v1.a.1": "", "v1.d.1": "reading"}
         assert redis.beating("another-run", ["v1.a.1"]) == set()
 
     def test_an_empty_server_answers_missing(self, redis: StateStore, run: str, redis_server: Redis) -> None:

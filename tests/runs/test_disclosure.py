@@ -20,6 +20,7 @@ from quorate.orchestrator.experiment.privacy_rules import privacy_warnings
 from quorate.orchestrator.export import model_card
 from quorate.orchestrator.privacy.budget import Budget
 from quorate.schemas._paired import Asked
+from quorate.schemas.activity import Activity
 from quorate.schemas.base import Choice
 from quorate.schemas.disclosure import DISCLOSURES, POOL_ONLY, TRAINING, disclosures, markdown_table
 from quorate.schemas.experiment import Data, SiteData
@@ -74,7 +75,7 @@ def site(tmp_path: Path) -> Site:
 
 def test_the_list_has_exactly_the_fields_of_all_messages() -> None:
     declared = listed(POOL_ONLY, *(item.fields for item in DISCLOSURES))
-    messages = Manifest | TaskFailure | Description | Label | Claim
+    messages = Manifest | TaskFailure | Description | Label | Claim | Activity
     questions = {("comparisons", asked) for asked in get_args(Asked)}
     assert set(possible(messages)) | questions == {field for field in declared if field[0] != "metrics"}
 

@@ -166,6 +166,7 @@ class MemoryState:
     value: str | None = None
     flags: set[str] = field(default_factory=set)
     beats: dict[str, float] = field(default_factory=dict)
+    said: dict[str, str] = field(default_factory=dict)
 
     def acquire(self, run: str, owner: str, ttl_s: float) -> bool:
         if self._owner() not in (None, owner):
@@ -202,8 +203,11 @@ class MemoryState:
         self.value = None
         self.flags.clear()
 
-    def beat(self, run: str, work: str, ttl_s: float) -> None:
-        self.beats[work] = self.clock.now() + ttl_s
+    def beat(self, run: str, work: str, ttl_s: float, note: str = "") -> None:
+        self.beats[work], self.said[work] = self.clock.now() + ttl_s, note
+
+    def notes(self, run: str, works: Iterable[str]) -> dict[str, str]:
+        return {work: self.said.get(work, "") for work in self.beating(run, works)}
 
     def beating(self, run: str, works: Iterable[str]) -> set[str]:
         return {work for work in works if self.beats.get(work, 0) > self.clock.now()}

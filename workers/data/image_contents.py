@@ -7,11 +7,13 @@ from collections.abc import Callable, Iterable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import replace
+from itertools import chain
 from pathlib import Path
 
 from quorate.infra.file_status import exists
 from quorate.schemas.errors import DataError
 from quorate.schemas.splits import KEY_LENGTH
+from quorate.workers import activity
 from quorate.workers.data.images import Images
 from quorate.workers.data.path_list import PathList
 from quorate.workers.pixels import image_files
@@ -33,8 +35,8 @@ def with_contents(images: Images) -> Images:
     stamps = tuple(map(_stamp, images.paths))  # first, so that a file that changes meanwhile is read again
     batches = (images.paths[start : start + BATCH] for start in range(0, len(images), BATCH))
     with ThreadPoolExecutor(THREADS) as pool:
-        hashed = pool.map(lambda paths: [_content(path) for path in paths], batches)
-        return replace(images, stamps=stamps, contents=tuple(content for batch in hashed for content in batch))
+        hashed = chain.from_iterable(pool.map(lambda paths: [_content(path) for path in paths], batches))
+        return replace(images, stamps=stamps, contents=tuple(activity.counting("hashing files", hashed, len(images))))
 
 
 class ImageTracker:

@@ -18,6 +18,7 @@ import numpy.typing as npt
 from PIL import Image
 
 from quorate.schemas.errors import DataError, StoreError
+from quorate.workers import activity
 from quorate.workers.data.feature_cache.sqlite_store import SqliteStore
 from quorate.workers.data.image_contents import THREADS, short_hash
 from quorate.workers.pixels import decoding, image_files, jpeg_reduction
@@ -70,6 +71,7 @@ class Thumbnails:
                 found |= {keys[key]: value for key, value in read(keys, size).items()}
         missing = [content for content in files if content not in found]
         for start in range(0, len(missing), BATCH):
+            activity.report("searching for copies", start, len(missing))
             made = _read_all({content: Path(files[content]) for content in missing[start : start + BATCH]})
             values = dict(zip(made, convert(list(made.values())), strict=True))
             outlines = zip((key("outline", content) for content in made), _outlines(list(made.values())), strict=True)

@@ -8,12 +8,18 @@ from math import inf
 
 import structlog
 
+from quorate.infra import logs
+from quorate.infra.state import StateStore
 from quorate.infra.stream import Author, StreamWriter
 from quorate.schemas.errors import LedgerError, StoreError, StoreUnavailable
 from quorate.schemas.messages import Task, TaskReference
+from quorate.workers import activity
 
 INTERVAL_S, HEARTBEAT_S = 1.0, 3.0
 """Seconds between two heartbeats, and how long one is valid. Then the orchestrator sends the task again."""
+
+LOG_EVERY_S = 5.0
+"""Seconds between two lines of the log that say what a task is busy with."""
 
 RETRY_S = 0.5
 """Seconds between two attempts to report."""
@@ -61,6 +67,25 @@ class StallDetector:
         if used_s >= self._used_s + MIN_WORK_S:
             self._used_s, self._advanced_at = used_s, now
         return now > self._advanced_at + self.limit_s
+
+
+@contextlib.contextmanager
+def beating(state: StateStore, task: Task | TaskReference, stall: StallDetector) -> Iterator[None]:
+    """While the block runs and does not stall, tell the run and the log what it is busy with."""
+    began = logged_at = time.monotonic()
+
+    def beat() -> None:
+        nonlocal logged_at
+        if stall.is_stalled():
+            return
+        busy, now = activity.current(), time.monotonic()
+        if busy and now >= logged_at + LOG_EVERY_S:
+            logged_at = now
+            log.info("working", **logs.facts(task), **busy.model_dump(exclude_none=True), seconds=round(now - began))
+        state.beat(task.run, task.attempt_id, HEARTBEAT_S, busy.model_dump_json() if busy else "")
+
+    with activity.tracking(), repeating(beat, INTERVAL_S):
+        yield
 
 
 def report(stream: StreamWriter, task: Task | TaskReference, author: Author, body: str, *, until: float) -> None:

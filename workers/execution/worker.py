@@ -36,7 +36,7 @@ from quorate.schemas.messages import (
     to_loop,
 )
 from quorate.schemas.validation_errors import error_text
-from quorate.workers import device
+from quorate.workers import activity, device
 from quorate.workers.class_texts import check_classes
 from quorate.workers.data.encoding_progress import reporting_to
 from quorate.workers.data.owners import Owner
@@ -46,7 +46,7 @@ from quorate.workers.execution.cache_filler import CacheFiller, encode_before_jo
 from quorate.workers.execution.client_tasks import ClientTask
 from quorate.workers.execution.failures import machine_fault, redact_urls, task_failure, version_mismatch
 from quorate.workers.execution.freed_memory import returning_freed_memory
-from quorate.workers.execution.heartbeat import HEARTBEAT_S, INTERVAL_S, StallDetector, repeating, report
+from quorate.workers.execution.heartbeat import StallDetector, beating, report
 from quorate.workers.execution.merge_inputs import client_models
 from quorate.workers.execution.needed_features import needs_of
 from quorate.workers.execution.private_state import PrivateBlobs, PrivateFiles, PrivateStore
@@ -134,17 +134,12 @@ class Worker:
         if self._gate:
             self._gate.begin(task)
         self._stall = StallDetector()
-        heartbeats = repeating(lambda: self._beat(task), INTERVAL_S)
-        with structlog.contextvars.bound_contextvars(**logs.facts(task)), heartbeats:
+        with structlog.contextvars.bound_contextvars(**logs.facts(task)), beating(self.state, task, self._stall):
             with queries_announced_to(self._gate.query if self._gate else None):
                 author, body = self._attempt(task, started, sender)
-            report(self.stream, task, author, body, until=started + task.deadline_s)
+            report(self.stream, task, author, body, until=self._blobs.deadline)
         if self.error_type is ConnectionTooSlow and self.shared:
             self._pause(task, started)
-
-    def _beat(self, task: Task | TaskReference) -> None:
-        if not self._stall.is_stalled():
-            self.state.beat(task.run, task.attempt_id, HEARTBEAT_S)
 
     def _refuse(self, text: str, reason: ConfigError) -> None:
         """Report why a task cannot be read, if the text at least names the run."""
@@ -174,7 +169,7 @@ class Worker:
             task = fetch_task(message, self._blobs)
             if self._gate:
                 self._gate.admit(task, self._resources.read_setting(task.setting).experiment)
-            with reporting_to(within_deadline(started, task.deadline_s)) if self.site else contextlib.nullcontext():
+            with self._encoding_in_time(task):
                 output = self._describe(task, sender) if task.kind == "describe" else self._execute(task)
         except Exception as e:  # whatever a plugin or a library raises fails this task, not the worker
             if self.files and type(e) in (BlobError, StoreError):
@@ -191,6 +186,10 @@ class Worker:
         log.info("task done", kind=task.kind, clients=len(task.clients), seconds=round(seconds, 3), **sent)
         return "manifest", body
 
+    def _encoding_in_time(self, task: Task) -> contextlib.AbstractContextManager[None]:
+        listener = within_deadline(self._blobs.started, task.deadline_s)
+        return reporting_to(listener) if self.site else contextlib.nullcontext()
+
     def _allowed(self, message: Message) -> Message:
         return self._gate.allowed_part(message) if self._gate else message
 
@@ -206,6 +205,8 @@ class Worker:
         return failure
 
     def _execute(self, task: Task) -> TaskOutput:
+        if self.site and task.kind not in STARTING:  # a large site has more time, but not for a hang
+            self._stall.limit_s = self._resources.read_setting(task.setting).experiment.rounds.slow_task_s
         setting, method = self._prepare(task)
         if task.kind == "init":
             return self._init(task, setting, method)
@@ -292,11 +293,15 @@ class Worker:
         experiment = setting.experiment
         if self.site and ":" not in experiment.method.name:  # a site that does not consent says so before the rounds
             load("quorate.workers.methods", experiment.method, allowed=self._resources.allowed)
+        activity.report("listing files")
         owners, record, changes = self._resources.begin(setting, task.run)
+        if self.site and _is_since(sender, 19):  # such a run has waited while the listing advanced
+            self._blobs.start_task(task.deadline_s, task.deadline_key)
         if self._gate:
             training = [name for name, owner in owners.clients.items() if len(owner.parts.train)]
             self._gate.admit_owners((owners.clients | owners.held_out).values(), training)
-        encode_before_joining(task, owners, self._resources)
+        with self._encoding_in_time(task):
+            encode_before_joining(task, owners, self._resources)
         has_labels = experiment.objective == "multi_label" and _is_since(sender, 19)
         description = Description(
             site=self.site.name if self.site else None,

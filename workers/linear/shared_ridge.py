@@ -49,8 +49,8 @@ class SharedRidge:
 
     def _kernel(self, precisions: torch.Tensor, weights: torch.Tensor) -> torch.Tensor:
         """The products of the centred, scaled and weighted features, float64 (N, N)."""
-        kernel, weights = torch.tensordot(precisions, self._products, dims=1).double(), weights.double()
-        shares, roots = weights / weights.sum(), weights.sqrt()
+        kernel: torch.Tensor = torch.tensordot(precisions, self._products, dims=1).double()
+        shares, roots = functional.normalize(weights.double(), p=1, dim=0), weights.double().sqrt()
         means = kernel @ shares
         means -= shares @ means / 2
         return kernel.sub_(means).sub_(means[:, None]).mul_(roots).mul_(roots[:, None])

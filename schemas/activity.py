@@ -1,0 +1,36 @@
+"""What a worker is busy with. Its heartbeats carry this to the coordinator."""
+
+from typing import Literal, Self
+
+from pydantic import Field, ValidationError
+
+from quorate.schemas.base import Frozen
+
+Work = Literal[
+    "listing files",
+    "hashing files",
+    "searching for copies",
+    "reading features",
+    "encoding images",
+    "training",
+    "scoring",
+    "fitting its own model",
+]
+
+
+class Activity(Frozen):
+    """A kind of work, and how much of it is done, if that is known."""
+
+    work: Work
+    percent: int | None = Field(default=None, ge=0, le=100)
+
+    def __str__(self) -> str:
+        return self.work if self.percent is None else f"{self.work}, {self.percent} %"
+
+    @classmethod
+    def in_heartbeat(cls, note: str) -> Self | None:
+        """The activity that a heartbeat names; None if it has none that this release knows."""
+        try:
+            return cls.model_validate_json(note)
+        except ValidationError:
+            return None
