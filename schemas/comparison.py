@@ -6,6 +6,7 @@ from typing import Any
 from pydantic import Field, NonNegativeInt
 
 from quorate.schemas.base import Frozen, Name
+from quorate.schemas.measure import Measure
 from quorate.schemas.report import Accuracy
 from quorate.schemas.timeline import Status
 
@@ -71,3 +72,16 @@ class Comparison(Frozen):
     notes: tuple[str, ...] = Field(
         (), exclude_if=operator.not_, description="which runs lack owners or had other images"
     )
+    by_auc: "Comparison | None" = Field(
+        default=None, exclude_if=operator.not_, description="if all runs have AUCs: the same with those as accuracies"
+    )
+
+    @property
+    def measure(self) -> Measure:
+        """The name of the figures of `shown`."""
+        return "AUC" if self.by_auc else "accuracy"
+
+    @property
+    def shown(self) -> "Comparison":
+        """The comparison in the measure of its runs."""
+        return self.by_auc or self

@@ -6,6 +6,7 @@ from typing import Literal
 from pydantic import Field, NonNegativeInt
 
 from quorate.schemas.base import Frozen, Name
+from quorate.schemas.class_scores import OptionalShare
 from quorate.schemas.messages import ALL
 from quorate.schemas.report import Report
 
@@ -67,12 +68,21 @@ class TimelineRound(Frozen):
     commit_s: float | None = Field(default=None, description="real seconds of storing the version")
     accuracy: dict[Name, float] = Field(default={}, description="per owner and held-out domain, 0 to 1")
     mean: float | None = Field(default=None, description="mean accuracy of the training owners, 0 to 1")
+    auc: dict[Name, float] = Field(
+        default={}, exclude_if=operator.not_, description="with several labels: as `accuracy`, the mean AUC"
+    )
+    mean_auc: OptionalShare = Field(default=None, description="its mean over the training owners, 0 to 1")
     left_out: tuple[Name, ...] = Field(default=(), exclude_if=operator.not_, description="who is missing from `mean`")
     loss: float | None = Field(default=None, description="training loss, mean over the updates that arrived")
     validation: float | None = Field(
         default=None,
         description="accuracy on the validation images of the owners asked, before their training, 0 to 1",
     )
+
+    @property
+    def score(self) -> float | None:
+        """The mean of the owners in the run's measure."""
+        return self.mean_auc if self.auc else self.mean
 
 
 class RunOwner(Frozen):

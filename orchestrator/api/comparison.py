@@ -18,6 +18,7 @@ Row = dict[str, Any]
 
 WIDTH = 100
 """Characters of a line of text."""
+_FIGURES = ("zero_shot", "accuracy", "gain", "worst", "held_out")
 
 
 class Comparison:
@@ -26,6 +27,7 @@ class Comparison:
     runs: a row for each run. groups: a row for each set of runs that differ only in their seed, with the means over
     them and their 95 % intervals (`accuracy_low`, `accuracy_high`). differences: a row for each set after the first,
     with its paired differences from the first. notes: which runs were tested on other images.
+    If all runs have AUCs, the rows also have those: `auc` is the mean of the owners, `auc_gain` its gain, and so on.
     """
 
     def __init__(self, found: comparison.Comparison, journals: Mapping[str, Sequence[Event]] | None = None) -> None:
@@ -37,6 +39,10 @@ class Comparison:
         ]
         self.differences = [{"group": d.group, "minus": d.minus, **_columns(d.estimates)} for d in found.differences]
         self.notes = list(found.notes)
+        if found.by_auc:
+            by_auc = Comparison(found.by_auc)
+            _add_aucs([*self.runs, *self.groups], [*by_auc.runs, *by_auc.groups])
+            _add_aucs(self.differences, by_auc.differences)
 
     def report(self, path: str | Path = "comparison.html") -> Path:
         """Write a page with the curves of all runs, and return its path. Raises ConfigError."""
@@ -52,11 +58,20 @@ class Comparison:
     __repr__ = __str__
 
     def _repr_html_(self) -> str:
-        measures = ("zero_shot", "accuracy", "gain", "worst", "held_out")
+        measures = [_as_auc(name) if self._found.by_auc else name for name in _FIGURES]
         parts = [table(self.runs, ("run", "group", "seed", "status", "version", *measures))]
         if len(self.runs) > len(self.groups):
             parts += [paragraph("Means over seeds"), table(self.groups, ("group", "method", "seeds", *measures[1:]))]
         return "".join([*parts, *map(paragraph, self.notes)])
+
+
+def _add_aucs(rows: Sequence[Row], by_auc: Sequence[Row]) -> None:
+    for row, aucs in zip(rows, by_auc, strict=False):
+        row |= {_as_auc(name): value for name, value in aucs.items() if name.startswith(_FIGURES)}
+
+
+def _as_auc(column: str) -> str:
+    return f"auc_{column}".replace("_accuracy", "")
 
 
 def _columns(estimates: Mapping[str, Estimate]) -> Row:

@@ -6,14 +6,16 @@ from typing import Any
 
 from quorate.orchestrator.formatting import percent, plain
 from quorate.orchestrator.reports import _sections
+from quorate.orchestrator.reports._sentences import headline
 from quorate.orchestrator.reports.absences import not_counting
+from quorate.schemas.measure import measure_of, owner_scores
 from quorate.schemas.report import Report
 
 MOST = 40
 """Rows that are shown."""
 
-SHARES = ("accuracy", "zero_shot", "worst", "held_out", "gain", "alone", "personal", "margin")
-"""Columns that are percentages."""
+SHARES = ("accuracy", "zero_shot", "worst", "held_out", "gain", "alone", "personal", "margin", "AUC")
+"""Columns that are percentages, as are those that begin with `auc`."""
 
 COMPARED = ("alone", "personal", "gain", "margin")
 """The columns of `Result.clients` that compare the federation with an owner alone."""
@@ -53,24 +55,37 @@ def _of_cells(head: Iterable[str], rows: Iterable[Iterable[str]]) -> str:
 
 
 def _cell(name: str, value: Any) -> str:
-    return percent(value) if value is None or (name in SHARES and not isinstance(value, str)) else str(value)
+    is_share = name in SHARES or name.startswith("auc")
+    return percent(value) if value is None or (is_share and not isinstance(value, str)) else str(value)
+
+
+def in_brief(report: Report) -> str:
+    """The scores of a result in a few words. The AUCs of single owners cannot stand beside that of all images."""
+    said = f"{measure_of(report)} {' -> '.join(map(percent, headline(report)))}"
+    others = {"alone": report.benefit.mean.alone, "personal": report.benefit.mean.personal} if report.benefit else {}
+    others = {"mAP": report.scores.average_precision} if report.ranking else others
+    said += "".join(f", {name} {percent(value)}" for name, value in others.items() if value is not None)
+    return said + not_counting(report.left_out)
 
 
 def of_result(report: Report, clients: Sequence[Mapping[str, Any]]) -> str:
-    """A result: its accuracies, a row for each owner, and the verdict."""
+    """A result: its scores, a row for each owner, and the verdict."""
+    measure, scores = measure_of(report), owner_scores(report)
+    owners = [{**row, "zero_shot": scores.zero_shot.get(name), measure: final}
+              for row, (name, final) in zip(clients, scores.final.items(), strict=True)]  # fmt: skip
     held_out = [
-        {"owner": name, "zero_shot": held.zero_shot, "accuracy": held.final}
-        for name, held in report.accuracy.held_out.items()
+        {"owner": name, "zero_shot": own.zero_shot, measure: own.final} for name, own in scores.held_out.items()
     ]
     reason = f" ({report.reason})" if report.reason else ""
-    head = f"{report.run}: {report.status}{reason}, version {report.version}. Accuracy "
-    compared = [name for name in COMPARED if any(row.get(name) is not None for row in clients)]
-    lacking = not_counting([*report.left_out, *report.accuracy.only_final()])
+    head = f"{report.run}: {report.status}{reason}, version {report.version}. "
+    head += "Mean AUC " if report.ranking else "Accuracy "
+    compared = [name for name in COMPARED if not report.ranking and any(row.get(name) is not None for row in clients)]
+    lacking = not_counting([*report.left_out, *scores.only_final()])
     parts = [
-        paragraph(head + " → ".join(map(percent, report.accuracy.change())) + lacking),
-        table(clients, ("client", "images", "zero_shot", "accuracy", *compared)),
+        paragraph(head + " → ".join(map(percent, headline(report))) + lacking),
+        table(owners, ("client", "images", "zero_shot", measure, *compared)),
         _verdict(report),
     ]
     if held_out:
-        parts += [paragraph("Held out, and not trained on:"), table(held_out, ("owner", "zero_shot", "accuracy"))]
+        parts += [paragraph("Held out, and not trained on:"), table(held_out, ("owner", "zero_shot", measure))]
     return "".join(parts)

@@ -2,10 +2,11 @@
 
 import time
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from quorate.orchestrator.api.signals import Interrupts
 from quorate.schemas.evaluations import Evaluations, mean
+from quorate.schemas.ranking import AUC
 from quorate.schemas.run_records import Event
 from quorate.workers.data.encoding_progress import Step
 
@@ -17,13 +18,14 @@ class Progress:
     """How far a run is.
 
     version: the last one that is committed, of `versions`. accuracy: the mean over the owners at the last version that
-    was evaluated, 0 to 1, or None before that.
+    was evaluated, 0 to 1, or None before that. auc: the same for the owners' mean AUCs, with several labels.
     """
 
     run: str
     version: int
     versions: int
     accuracy: float | None
+    auc: float | None = None
 
 
 class Reporter:
@@ -43,12 +45,13 @@ class Reporter:
         """Take in the next event."""
         if self.callback is None:
             return
-        version, accuracy = self.progress.version, self.progress.accuracy
+        progress = self.progress
         if event.event in ("committed", "loaded"):
-            version = event.version
+            progress = replace(progress, version=event.version)
         if evaluation := self.evaluations.add(event):
-            accuracy = mean(evaluation.clients.values())
-        self._call(Progress(self.progress.run, version, self.progress.versions, accuracy))
+            aucs = self.evaluations.reported(evaluation.version, AUC)
+            progress = replace(progress, accuracy=mean(evaluation.clients.values()), auc=mean(aucs.values()))
+        self._call(progress)
 
     def encoded(self, step: Step) -> None:
         """Note that images were encoded, which may take long before the first version."""

@@ -9,10 +9,9 @@ from typing import TYPE_CHECKING, Any
 from quorate.infra import settings
 from quorate.infra.file_status import is_file
 from quorate.orchestrator.api.hints import python_hints
-from quorate.orchestrator.api.html import COMPARED, of_result, paragraph
-from quorate.orchestrator.formatting import percent
+from quorate.orchestrator.api.html import COMPARED, in_brief, of_result, paragraph
 from quorate.orchestrator.reports import absences, summary
-from quorate.orchestrator.reports._topics import topics
+from quorate.orchestrator.reports._topics import accuracy_topics
 from quorate.orchestrator.reports.html.file import write_page
 from quorate.orchestrator.reports.run_catalog import saved_timeline
 from quorate.orchestrator.reports.verdict import verdicts
@@ -77,11 +76,7 @@ class Result:
     def __repr__(self) -> str:
         if not self._has_scores:
             return f"<quorate.Result {self.name}: version {self.version}, without the scores of its run>"
-        change = "accuracy " + " -> ".join(map(percent, self.details.accuracy.change()))
-        lacking = absences.not_counting(self.details.left_out)
-        others = {"alone": self.alone, "personal": self.personal}
-        change += "".join(f", {name} {percent(value)}" for name, value in others.items() if value is not None)
-        return f"<quorate.Result {self.name}: {self.details.status}, {change}{lacking}>"
+        return f"<quorate.Result {self.name}: {self.details.status}, {in_brief(self.details)}>"
 
     def _repr_html_(self) -> str:
         if not self._has_scores:
@@ -135,6 +130,11 @@ class Result:
         return self.details.accuracy.mean
 
     @property
+    def auc(self) -> float | None:
+        """With several labels: their mean AUC on all test images. `details.ranking` has its interval, and more."""
+        return self.details.ranking.auc.value if self.details.ranking else None
+
+    @property
     def zero_shot(self) -> float | None:
         """The mean accuracy of the owners with CLIP alone, before any training."""
         return self.details.accuracy.change()[0]
@@ -165,7 +165,7 @@ class Result:
         return [
             {"question": topic.key, "not_asked": topic.joint.not_asked,
              **{column: getattr(topic.joint.mean, name, None) for column, name in columns.items()}}
-            for topic in topics(self.details)
+            for topic in accuracy_topics(self.details)
         ]  # fmt: skip
 
     @cached_property

@@ -24,6 +24,7 @@ from quorate.orchestrator.storage.run_folder import FOLDER
 from quorate.schemas.errors import QuorateError, SettingsError
 from quorate.schemas.events import Trouble, WaitingEvent, first
 from quorate.schemas.experiment import SiteData
+from quorate.schemas.measure import Measure
 from quorate.schemas.short_names import shortened
 from quorate.schemas.timeline import RunTimeline
 from quorate.workers.governance.site_file import site_here
@@ -36,11 +37,12 @@ NOT_ASKED = "no runs at this site: the coordinator starts them while `quorate jo
 
 @dataclass(frozen=True)
 class Row:
-    """A run, with the mean and the worst accuracy of its clients at the last version that was evaluated."""
+    """A run, with the mean and the worst score of its clients at the last version that was evaluated."""
 
     run: RunTimeline
     scores: tuple[float | None, float | None]
     remark: str
+    measure: Measure = "accuracy"
 
     @property
     def is_partial(self) -> bool:
@@ -130,7 +132,8 @@ def _row(catalog: RunCatalog, spool: Spool, name: str, to_do: list[Action], *, i
             return _submitted(spool, job, to_do)
         summary = catalog.summary(name)
         names = read_short_names(FOLDER / name) if summary.status == "failed" else {}
-        return Row(summary, catalog.scores(summary), shortened(_remark(summary), names))
+        mean, worst, measure = catalog.scores(summary)
+        return Row(summary, (mean, worst), shortened(_remark(summary), names), measure)
     except QuorateError as e:  # a run that cannot be read must not hide the others
         print_error(f"{name}: {e}")
         return None
@@ -170,6 +173,8 @@ def _as_json(run: RunTimeline) -> dict[str, Any]:
 def _footnotes(rows: list[Row]) -> Iterator[str]:
     if any(row.is_partial for row in rows):
         yield "* of fewer owners"
+    if any(row.measure == "AUC" for row in rows):
+        yield "AUC: within each owner, in place of the accuracy"
     for run in (row.run for row in rows):
         if run.report and run.report.missing:
             missing = shortened(run.report.missing, read_short_names(FOLDER / run.run))
@@ -181,8 +186,9 @@ def _table(rows: list[Row]) -> Table:
     for row in rows:
         s = row.run
         version = str(s.version) if s.status == "finished" else f"{s.version}/{s.versions}"
-        scores = (("*" if row.is_partial else "") + formatting.percent(score) for score in row.scores)
-        cells.append((s.run, s.status, version, formatting.ago(s.last), *scores, row.remark))
+        mean, worst = (("*" if row.is_partial else "") + formatting.percent(score) for score in row.scores)
+        mean = f"AUC {mean}" if row.measure == "AUC" else mean
+        cells.append((s.run, s.status, version, formatting.ago(s.last), mean, worst, row.remark))
     return formatting.table(("run", "status", "version", "last", "mean", "worst", ""), cells, left=2, shrink=6)
 
 

@@ -9,7 +9,7 @@ from importlib.metadata import version
 from typing import Any
 
 from quorate import __version__
-from quorate.orchestrator.export import _card_limits, _card_lineage, _card_privacy, _card_sections
+from quorate.orchestrator.export import _card_limits, _card_lineage, _card_privacy, _card_ranking, _card_sections
 from quorate.orchestrator.export._card_audience import for_whom
 from quorate.orchestrator.export._card_privacy import (  # noqa: F401 - earlier releases had these names here
     BEFORE_0_4,
@@ -139,7 +139,7 @@ def write(card: CardData) -> str:
         *_use(card, has_held_out=bool(evaluations.held_out & scores.keys())),
         *_data(card, evaluations, scores),
         *_card_lineage.section(card.events),
-        *_accuracy(card, evaluations, scores),
+        *(_auc(card, evaluations, report) if report.ranking else _accuracy(card, evaluations, scores)),
         *_card_sections.sections(report),
         *_card_limits.section(card.facts, evaluations.spec.get("error_rate"), is_of_site=bool(card.site)),
         *_method(card),
@@ -243,15 +243,12 @@ def _accuracy(card: CardData, evaluations: Evaluations, scores: Mapping[str, Sco
     owners = {
         f"{name} (held out)" if name in evaluations.held_out else name: score for name, score in sorted(scores.items())
     }
-    group = " Each owner used its own variant, which may be another one." if card.facts.group else ""
-    folds = " Models that leave out one fold stand in for it." if evaluations.cross_validated else ""
     ranking = ranking_scores(evaluations.scores(card.facts.version))
-    lacking = text(not_counting(evaluations.unscored(card.facts.version)))
     columns = ("test images", "zero-shot", "accuracy", "95 % interval")
     return [
         "## Accuracy",
         *_personal_accuracy(card, evaluations),
-        f"Version {card.facts.version} on the owners' test images{lacking}.{group}{folds}",
+        _tested(card, evaluations),
         *filter(None, [ACCURACY.get(card.facts.objective)]),
         *(f"- {name}: {percent(value)}" for name, value in ranking.items()),
         table(("domain", *columns), [(text(name), *_cells(of_domain)) for name, of_domain in sorted(domains.items())]),
@@ -259,6 +256,18 @@ def _accuracy(card: CardData, evaluations: Evaluations, scores: Mapping[str, Sco
         "Each interval is Wilson's, and counts a patient or another group once. It covers the random choice of the "
         "test images, but not other owners, other kinds of images or other seeds of the training.",
     ]
+
+
+def _auc(card: CardData, evaluations: Evaluations, report: Report) -> list[str]:
+    personal = _card_ranking.personal(report, card.facts.client) if evaluations.spec.get("personal") else ()
+    return ["## AUC", *personal, _tested(card, evaluations), *_card_ranking.scores(report, evaluations)]
+
+
+def _tested(card: CardData, evaluations: Evaluations) -> str:
+    group = " Each owner used its own variant, which may be another one." if card.facts.group else ""
+    folds = " Models that leave out one fold stand in for it." if evaluations.cross_validated else ""
+    lacking = text(not_counting(evaluations.unscored(card.facts.version)))
+    return f"Version {card.facts.version} on the owners' test images{lacking}.{group}{folds}"
 
 
 def _personal_accuracy(card: CardData, evaluations: Evaluations) -> Iterator[str]:

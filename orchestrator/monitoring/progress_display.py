@@ -19,8 +19,9 @@ from quorate.orchestrator.monitoring.encoding_line import TASK, EncodingLine
 from quorate.orchestrator.status_line import LiveDisplay
 from quorate.schemas import events
 from quorate.schemas._site_classes import overview
-from quorate.schemas.evaluations import mean
+from quorate.schemas.evaluations import Evaluations, mean
 from quorate.schemas.experiment import Experiment
+from quorate.schemas.measure import measured
 from quorate.schemas.messages import ALL, OVERDUE, Split
 from quorate.schemas.run_records import Event
 from quorate.schemas.short_names import short_names, shortened
@@ -58,6 +59,11 @@ def backbone_name(experiment: Experiment) -> str:
     backbone = experiment.model.backbone
     repo = str(backbone.params.get("repo") or "").partition("@")[0]
     return repo or f"{backbone.name} {backbone.params.get('model') or ''}".strip()
+
+
+def _mean_and_worst(evaluations: Evaluations, version: int) -> str:
+    known = evaluations.at(version).clients.values()
+    return f"mean {percent(mean(known))}, worst {percent(min(known))}" if known else "not yet known"
 
 
 class ProgressDisplay(LiveDisplay):
@@ -268,17 +274,18 @@ class ProgressDisplay(LiveDisplay):
             self._tell(f"warning: {warning}")
 
     def _evaluated(self, version: int) -> None:
-        """Print the accuracy of a version once all owners with test images have evaluated it."""
+        """Print the score of a version once all owners with test images have evaluated it."""
         evaluations = self.totals.evaluations
         accuracies = evaluations.accuracies[version]
         tested = {client for client, split in evaluations.clients.items() if Split.model_validate(split).tested}
         if version in self.shown_accuracies or not tested or any(accuracies.get(client) is None for client in tested):
             return
         # Version 0 is a new adapter, which may be a little less accurate than CLIP without it.
-        zero_shot = [a for client, a in evaluations.zero_shot.items() if client in tested]
+        measure, shown = measured(evaluations, version)
+        zero_shot = [a for client, a in shown.zero_shot.items() if client in tested]
         compared = f"; zero-shot {percent(mean(zero_shot))}" if zero_shot and not self.shown_accuracies else ""
         self.shown_accuracies.add(version)
-        self._tell(f"{self._label(version)} accuracy {self._accuracy(version)}{compared}")
+        self._tell(f"{self._label(version)} {measure} {_mean_and_worst(shown, version)}{compared}")
 
     def _problem(self, event: Event, facts: events.Problem) -> None:
         """Print what went wrong, if it is no routine and one of the first few reasons of its kind."""
@@ -352,10 +359,6 @@ class ProgressDisplay(LiveDisplay):
             return f"paused: waiting for {self.waiting}"
         return f"waiting for {self.waiting}, at most {max(0.0, self.waiting_until - now):.0f} s more"
 
-    def _accuracy(self, version: int) -> str:
-        known = self.totals.evaluations.at(version).clients.values()
-        return f"mean {percent(mean(known))}, worst {percent(min(known))}" if known else "not yet known"
-
     def _names(self, names: Sequence[str], kind: str = "owners") -> str:
         """The names, or only their number if they would fill more than a line of the terminal."""
         text = ", ".join(names)
@@ -376,8 +379,9 @@ class ProgressDisplay(LiveDisplay):
         for name, done, wanted in (("versions", self.version, self.versions), ("updates", self.arrived, quorum)):
             bars.add_row(name, ProgressBar(wanted or 1, min(done, wanted), width=40), f"{done}/{wanted}")
         passed = 0.0 if self.totals.started.virtual else time.monotonic() - self.last_event  # also between events
-        shown = max(self.totals.evaluations.accuracies, default=0)
-        status = self._activity() or f"accuracy of version {shown}: {self._accuracy(shown)}"
+        version = max(self.totals.evaluations.accuracies, default=0)
+        measure, shown = measured(self.totals.evaluations, version)
+        status = self._activity() or f"{measure} of version {version}: {_mean_and_worst(shown, version)}"
         warnings = [line for line in self.passing[:-_MOST_PASSING] if line.startswith("warning: ")]
         above = [*warnings[:SHOWN_REPEATS], *self.passing[-_MOST_PASSING:]] or [f"run {self.run}"]
         below = filter(None, ((self._counts() + self._used(passed)).strip(), self._shown(status)))

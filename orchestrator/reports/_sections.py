@@ -8,9 +8,11 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
 from quorate.orchestrator.formatting import listed
-from quorate.orchestrator.reports import _doubt, _sentences, _tables, _trust, absences
+from quorate.orchestrator.reports import _doubt, _labels, _sentences, _tables, _trust, absences
 from quorate.orchestrator.reports._tables import Rows
 from quorate.schemas._trust import Trust
+from quorate.schemas.measure import measure_of
+from quorate.schemas.ranking import Ranking
 from quorate.schemas.report import Report
 
 
@@ -51,8 +53,17 @@ CROSS_VALIDATION = (
 
 def sections(report: Report, room: Room = TERMINAL) -> list[Section]:
     """The sections that have something to say, in the order in which they are shown."""
-    made = (make(report, room) for make in (_missing, _folds, _distrust, _failures, _joining, _earlier, _reliability))
+    makers = (_missing, _folds, _distrust, _failures, _each_label, _joining, _earlier, _reliability)
+    made = (make(report, room) for make in makers)
     return [section for section in made if section.sentences or section.table or section.details]
+
+
+def labels(ranking: Ranking | None, room: Room) -> Section:
+    """The section on each of several labels. It needs no report, so the page of an unfinished run has it too."""
+    key, title = "labels", "Labels"
+    if not (found := ranking.labels if ranking else ()):
+        return Section(key, title)
+    return Section(key, title, list(_labels.summary(found)), _labels.table(found, room.rows), note=_labels.note(found))
 
 
 def warnings(report: Report, most: int) -> Iterator[str]:
@@ -80,11 +91,17 @@ def _folds(report: Report, room: Room) -> Section:
 def _distrust(report: Report, room: Room) -> Section:
     trust = report.trust or Trust()
     note = _trust.NEAR_COPIES if trust.near_copies and trust.near_copies.is_inflated else ""
-    return Section("trust", "Reasons to distrust the scores", list(_trust.sentences(trust)), note=note)
+    return Section(
+        "trust", "Reasons to distrust the scores", list(_trust.sentences(trust, measure_of(report))), note=note
+    )
 
 
 def _failures(report: Report, room: Room) -> Section:
-    return Section("failures", "Where the model fails", list(_sentences.failures(report)))
+    return Section("failures", "Where the model fails", [*_sentences.failures(report), *_labels.failures(report)])
+
+
+def _each_label(report: Report, room: Room) -> Section:
+    return labels(report.ranking, room)
 
 
 def _reliability(report: Report, room: Room) -> Section:
@@ -99,9 +116,8 @@ def _joining(report: Report, room: Room) -> Section:
     key, title, sentences = "joining", "Did joining help?", list(_sentences.joining(report))
     if report.benefit is None:
         return Section(key, title, sentences)
-    personal = "" if report.benefit.mean.personal is None else " Personal is the joint model, adapted by the owner."
     owners = list(_tables.details(report, room.rows, with_commonest=room.is_wide))
-    return Section(key, title, sentences, _tables.questions(report), owners, _tables.MEANING + personal)
+    return Section(key, title, sentences, _tables.questions(report), owners, _tables.meaning(report))
 
 
 def _earlier(report: Report, room: Room) -> Section:

@@ -4,7 +4,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from math import sqrt
 
 from quorate.orchestrator.formatting import counted, listed, percent
-from quorate.orchestrator.reports._topics import Topic, topics
+from quorate.orchestrator.reports._topics import Topic, earlier, topics
 from quorate.schemas._paired import Difference
 from quorate.schemas.benefit import Change, Gain, Question
 from quorate.schemas.report import Report
@@ -52,23 +52,38 @@ def points(gain: Gain | Difference) -> str:
 def failures(report: Report) -> Iterator[str]:
     """Where the model is of no use."""
     yield from _worse_than_untrained(report)
-    yield from _commonest_class(report)
-    benefit = report.benefit
-    model = "the joint model" if benefit and benefit.mean.personal is not None else "the model"
-    if missed := [c.name for c in report.classes if c.images and not c.recall]:
-        yield f"{model} never finds {counted(len(missed), 'class')}: {listed(missed, MOST_NAMED)}"
-    if benefit and (missed := list(benefit.never_found)):
-        yield f"personal models never find {counted(len(missed), 'class')}: {listed(missed, MOST_NAMED)}"
+    if report.ranking is None:
+        yield from _commonest_class(report)
+        yield from _never_found(report)
+    if report.benefit and (missed := list(report.benefit.never_found)):
+        what = counted(len(missed), "label" if report.ranking else "class")
+        at = " at their threshold of 50 %" if report.ranking else ""
+        yield f"personal models never find {what}{at}: {listed(missed, MOST_NAMED)}"
     yield from _hidden_by_personal_models(report)
 
 
+def _never_found(report: Report) -> Iterator[str]:
+    model = "the joint model" if report.benefit and report.benefit.mean.personal is not None else "the model"
+    if missed := [c.name for c in report.classes if c.images and not c.recall]:
+        yield f"{model} never finds {counted(len(missed), 'class')}: {listed(missed, MOST_NAMED)}"
+
+
+def headline(report: Report) -> tuple[float | None, float | None]:
+    """The run's score in its measure, without training and with it."""
+    return (report.ranking.zero_shot, report.ranking.auc.value) if report.ranking else report.accuracy.change()
+
+
+def _chance(report: Report, before: float, after: float) -> float:
+    """About two standard errors of the difference. Without scores per class, the number of test images is unknown."""
+    if report.ranking:
+        return sqrt(2) * (report.ranking.auc.high - after)
+    images = sum(c.images for c in report.classes)
+    return 2 * sqrt((before * (1 - before) + after * (1 - after)) / images) if images else _FAR
+
+
 def _worse_than_untrained(report: Report) -> Iterator[str]:
-    """By more than two standard errors. Without scores per class, the number of test images is unknown."""
-    (before, after), images = report.accuracy.change(), sum(c.images for c in report.classes)
-    if before is None or after is None:
-        return
-    chance = 2 * sqrt((before * (1 - before) + after * (1 - after)) / images) if images else _FAR
-    if before - after <= max(_NOTABLE, chance):
+    before, after = headline(report)
+    if before is None or after is None or before - after <= max(_NOTABLE, _chance(report, before, after)):
         return
     if report.trust and report.trust.contradictions:
         cure = "correct the labels first"
@@ -76,7 +91,11 @@ def _worse_than_untrained(report: Report) -> Iterator[str]:
         cure = "the noise of privacy may be too strong, so add images or raise privacy.epsilon"
     else:
         cure = "check the labels; if the method is not logistic, lower its lr or use logistic"
-    yield f"training made the model worse ({percent(before, unit='')} to {percent(after)}): {cure}"
+    yield f"training made the model worse ({_from_to(report, before, after)}): {cure}"
+
+
+def _from_to(report: Report, before: float, after: float) -> str:
+    return f"{'AUC ' if report.ranking else ''}{percent(before, unit='')} to {percent(after)}"
 
 
 def _hidden_by_personal_models(report: Report) -> Iterator[str]:
@@ -92,7 +111,7 @@ def joining(report: Report) -> Iterator[str]:
     benefit, owners = report.benefit, len(report.accuracy.final)
     if benefit is None:
         if report.not_compared:
-            yield Detail(f"none of the three questions was asked: {report.not_compared}")
+            yield Detail(f"none of the {'' if report.ranking else 'three '}questions was asked: {report.not_compared}")
         return
     if benefit.own_images is None or len(benefit.counting_images) == len(benefit.clients):
         yield "these intervals are of an earlier release, and count images, not patients"
@@ -170,7 +189,7 @@ def _advice(topic: Topic, own_images: Question | None, *, is_private: bool) -> I
 
 def against_earlier(report: Report) -> Iterator[str]:
     """With `start_from`: the result against the model that the run started from."""
-    change = report.change
+    change = earlier(report)
     if change is None:
         return
     if change.mean is None:
@@ -178,12 +197,13 @@ def against_earlier(report: Report) -> Iterator[str]:
         return
     undecided = "next to no difference" if is_level(change.mean) else "no clear difference"
     said = {1: "better", -1: "worse", 0: undecided}[change.mean.sign]
-    accuracies = f"{percent(change.mean.before, unit='')} to {percent(change.mean.after)}"
+    scores = _from_to(report, change.mean.before, change.mean.after)
     scope = _scope(change, change.mean, len(report.accuracy.final))
-    yield Answer(f"against the earlier model: {said}, {accuracies} ({scope})")
+    yield Answer(f"against the earlier model: {said}, {scores} ({scope})")
     if len(change.owners) > 1 and (losers := _with_sign(change.owners, -1)):
         yield f"worse than the earlier model at {listed(losers, MOST_NAMED)}"
-    yield from _changed_classes(change)
+    if report.ranking is None:
+        yield from _changed_classes(change)
 
 
 def _changed_classes(change: Change) -> Iterator[str]:

@@ -6,19 +6,20 @@ from typing import Self
 
 from quorate.orchestrator.formatting import percent
 from quorate.orchestrator.reports._sentences import points
-from quorate.orchestrator.reports._topics import Topic, first_key, topics
+from quorate.orchestrator.reports._topics import earlier, first_key, topics
 from quorate.schemas._paired import Difference
 from quorate.schemas.benefit import Gain, Question
+from quorate.schemas.measure import measure_of
 from quorate.schemas.report import Report
 
 Row = tuple[str, ...]
 
-MEANING = (
-    "Alone is a tuned logistic regression on one owner's images, and joint is the model of the run. For the second "
-    "question, alone is fitted with each class counting the same. For the third, validation images choose the better "
-    "of these two fits. Accuracies are in % and gains in points. The intervals count patients or other groups, and "
-    "all of them together have 95 % confidence. A gain is unclear if its interval is too wide to say anything."
-)
+WITHIN_OWNERS = "These AUCs compare images within each owner, so they differ from the result."
+_FIGURES = {
+    "accuracy": "For the second question, alone is fitted with each class counting the same. For the third, validation "
+    "images choose the better of these two fits. Accuracies are in % and gains in points.",
+    "AUC": f"The figures are mean AUCs in %, and gains in points. {WITHIN_OWNERS}",
+}
 
 
 @dataclass(frozen=True)
@@ -51,6 +52,17 @@ class GainCell(str):
         return cell
 
 
+def meaning(report: Report) -> str:
+    """How to read the tables of the questions."""
+    has_personal = report.benefit and report.benefit.mean.personal is not None
+    return (
+        "Alone is a tuned logistic regression on one owner's images, and joint is the model of the run. "
+        f"{_FIGURES[measure_of(report)]} The intervals count patients or other groups, and all of them together have "
+        "95 % confidence. A gain is unclear if its interval is too wide to say anything."
+        + (" Personal is the joint model, adapted by the owner." if has_personal else "")
+    )
+
+
 def questions(report: Report) -> Rows | None:
     """The means over the owners for the three questions, and for the personal models."""
     rows: list[Row] = []
@@ -58,7 +70,8 @@ def questions(report: Report) -> Rows | None:
         rows.append((f"{number}. {topic.words}", *_cells(topic.joint.mean)))
         if topic.personal:
             rows.append(("   the same with personal models", *_cells(topic.personal.mean)))
-    return Rows("", ("did joining help?", "alone", "joint", "gain"), rows) if rows else None
+    title = "mean AUC in % within each owner" if report.ranking else ""
+    return Rows(title, ("did joining help?", "alone", "joint", "gain"), rows) if rows else None
 
 
 def owners(report: Report, most: int, *, with_commonest: bool = False) -> Rows | None:
@@ -85,20 +98,22 @@ def owners(report: Report, most: int, *, with_commonest: bool = False) -> Rows |
 def details(report: Report, most: int, *, with_commonest: bool = False) -> Iterator[Rows]:
     """The owners for each of the three questions that was asked."""
     for topic in topics(report):
-        if report.benefit and topic.key == first_key(report.benefit):
+        if report.benefit and not report.ranking and topic.key == first_key(report.benefit):
             yield from filter(None, [owners(report, most, with_commonest=with_commonest)])
-        elif topic.joint.mean:
-            yield _of_question(topic, most)
+            continue
+        title = f"{measure_of(report)} in % {topic.words}"
+        names = ("images of", "the others, alone") if topic.key == "other_owners" else ("owner", "alone")
+        yield from _of_question(topic.joint, title, (*names, "joint"), most)
+        yield from _of_question(topic.personal, f"{title}, with personal models", (*names, "personal"), most)
 
 
 def change(report: Report, most: int) -> Iterator[Rows]:
     """With `start_from`: version 0 and the result, for the owners and for the classes."""
-    found, versions = report.change, ("version 0", f"version {report.version}", "gain")
-    if found and found.mean:
-        yield Rows("accuracy in %", ("owner", *versions), _rows(found.owners, most), ("all", *_cells(found.mean)))
+    found, versions = earlier(report), ("version 0", f"version {report.version}")
+    yield from _of_question(found, f"{measure_of(report)} in %", ("owner", *versions), most)
     if found and found.classes:
         untested = [(name, *_cells(None)) for name in found.untested[:most]]
-        yield Rows("recall in %", ("class", *versions), [*_rows(found.classes, most), *untested], by="class")
+        yield Rows("recall in %", ("class", *versions, "gain"), [*_rows(found.classes, most), *untested], by="class")
 
 
 def first_rows(rows: Sequence[Row], most: int) -> list[Row]:
@@ -107,11 +122,9 @@ def first_rows(rows: Sequence[Row], most: int) -> list[Row]:
     return [*sorted(rows[:most]), *more]
 
 
-def _of_question(topic: Topic, most: int) -> Rows:
-    question: Question = topic.joint
-    names = ("images of", "the others, alone") if topic.key == "other_owners" else ("owner", "alone")
-    total = ("all", *_cells(question.mean))
-    return Rows(f"accuracy in % {topic.words}", (*names, "joint", "gain"), _rows(question.owners, most), total)
+def _of_question(question: Question | None, title: str, head: Row, most: int) -> Iterator[Rows]:
+    if question and question.mean:
+        yield Rows(title, (*head, "gain"), _rows(question.owners, most), ("all", *_cells(question.mean)))
 
 
 def _rows(differences: Mapping[str, Difference], most: int) -> list[Row]:

@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 
 from quorate.schemas._paired import RISK_OF_DETAILS, Asked, Difference, quantile
-from quorate.schemas.benefit import Benefit, Gain, Question, Z
+from quorate.schemas.benefit import Benefit, Change, Gain, Question, Z
 from quorate.schemas.report import Report
 
 WORDS: dict[Asked, str] = {
@@ -29,6 +29,21 @@ class Topic:
 
 
 def topics(report: Report) -> list[Topic]:
+    """The questions in the run's measure. In a mean AUC each label counts the same, so it has only two."""
+    if (ranking := report.ranking) is None:
+        return accuracy_topics(report)
+    asked = [Topic("own_images", ranking.own_images, ranking.personal), Topic("other_owners", ranking.other_owners)]
+    return asked if report.benefit or report.not_compared else []
+
+
+def earlier(report: Report) -> Change | None:
+    """With `start_from`: the result against version 0, in the run's measure. Only the accuracy has classes."""
+    if report.ranking is None:
+        return report.change
+    return Change(**dict(report.ranking.earlier)) if report.ranking.earlier else None
+
+
+def accuracy_topics(report: Report) -> list[Topic]:
     """All three questions; none if the report has neither a comparison nor a reason for that."""
     benefit = report.benefit
     if benefit is None:

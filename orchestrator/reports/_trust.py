@@ -8,6 +8,7 @@ from quorate.orchestrator.reports._sentences import MOST_NAMED, Detail
 from quorate.schemas import _trust
 from quorate.schemas._trust import Contradiction, CopyCounts, NearCopies, Trust
 from quorate.schemas.evaluations import Evaluations
+from quorate.schemas.measure import Measure
 
 MOST_CONTRADICTIONS = 3
 MOST_IMAGES = 2**53
@@ -25,7 +26,7 @@ def trust_at(evaluations: Evaluations, version: int) -> Trust | None:
     return trust if trust.near_copies or trust.contradictions else None
 
 
-def sentences(trust: Trust) -> Iterator[str]:
+def sentences(trust: Trust, measure: Measure = "accuracy") -> Iterator[str]:
     """What is wrong, and what to do about it. The short report has only the first sentence of each finding."""
     for contradiction in trust.contradictions[:MOST_CONTRADICTIONS]:
         yield from _of_contradiction(contradiction)
@@ -34,7 +35,7 @@ def sentences(trust: Trust) -> Iterator[str]:
     if trust.contradictions:
         yield Detail(_COMPARE)
     if trust.near_copies and trust.near_copies.is_inflated:
-        yield from _of_near_copies(trust.near_copies)
+        yield from _of_near_copies(trust.near_copies, measure)
 
 
 def _near_copies(evaluations: Evaluations, version: int) -> NearCopies | None:
@@ -49,14 +50,14 @@ def _near_copies(evaluations: Evaluations, version: int) -> NearCopies | None:
     return NearCopies.of(owners) if owners else None
 
 
-def _of_near_copies(copies: NearCopies) -> Iterator[str]:
+def _of_near_copies(copies: NearCopies, measure: Measure) -> Iterator[str]:
     counts = f"{copies.found:,} of {copies.searched:,} test images have a near copy in training"
-    yield f"the accuracy is probably too high: {counts}"
+    yield f"the {measure} is probably too high: {counts}"
     if 0 < sum(c.searched for c in copies.owners.values()) < copies.searched:
         named = [f"{name} ({c.found:,} of {c.searched:,})" for name, c in copies.owners.items()]
         yield Detail(f"near copies are most common at {listed(named, MOST_NAMED)}")
     others = copies.searched - copies.found
-    if copies.accuracy_of_others is not None and others >= 30:  # fewer say next to nothing
+    if measure == "accuracy" and copies.accuracy_of_others is not None and others >= 30:  # fewer say next to nothing
         yield Detail(f"on the other {others:,} test images, the joint model has {percent(copies.accuracy_of_others)}")
     yield Detail("give the images of one video, patient or original a group, and run again")
 

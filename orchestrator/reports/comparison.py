@@ -6,7 +6,7 @@ Runs that had the same images and differ only in their seed form a group.
 import re
 import string
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from statistics import fmean
 from typing import Any
 
@@ -20,6 +20,8 @@ from quorate.schemas.base import canonical
 from quorate.schemas.comparison import ComparedRun, Comparison, Difference, Estimate, SeedGroup
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment, Rounds
+from quorate.schemas.measure import measured
+from quorate.schemas.report import Accuracies
 from quorate.schemas.run_records import Event
 from quorate.schemas.totals import Totals
 
@@ -34,13 +36,17 @@ Seeds = dict[str, dict[int, float]]
 
 @dataclass(frozen=True)
 class _Run:
-    """A run. settings: all that distinguishes its group from others, so neither name nor seed."""
+    """A run. settings: all that distinguishes its group from others, so neither name nor seed.
+
+    aucs: those of its owners, if it has any.
+    """
 
     line: ComparedRun
     experiment: Experiment
     settings: dict[str, Any]
     images: ImageSet
     notes: Sequence[str]
+    aucs: Accuracies | None
 
 
 def compare(journals: Mapping[str, Sequence[Event]]) -> Comparison:
@@ -49,6 +55,11 @@ def compare(journals: Mapping[str, Sequence[Event]]) -> Comparison:
     if len(objectives := sorted({run.experiment.objective for run in runs})) > 1:
         message = f"accuracy means different things for the objectives {' and '.join(objectives)}"
         raise ConfigError(message, hint="compare the runs of one objective")
+    by_auc = [replace(run, line=run.line.model_copy(update=_figures(run.aucs))) for run in runs if run.aucs]
+    return _compared(runs).model_copy(update={"by_auc": _compared(by_auc) if len(by_auc) == len(runs) else None})
+
+
+def _compared(runs: Sequence[_Run]) -> Comparison:
     groups = _groups(runs)
     names = {run.line.run: name for name, members in groups.items() for run in members}
     settings = {name: dotted(members[0].settings) | _data(members[0], runs) for name, members in groups.items()}
@@ -86,20 +97,13 @@ def _read(name: str, events: Sequence[Event]) -> _Run:
     except ValidationError:
         raise ConfigError(f"run {name} was made by another version of quorate and cannot be compared") from None
     closes = [e for e in events if e.event == "closed"]
-    accuracy = totals.evaluations.report(totals.version)
-    before, after = accuracy.change()
-    held_out = [h.final for h in accuracy.held_out.values() if h.final is not None]
     line = ComparedRun(
         run=name,
         group="",
         seed=experiment.seed,
         status=totals.finished.status if totals.finished else "unfinished",
         version=totals.version,
-        zero_shot=before,
-        mean=accuracy.mean,
-        gain=None if before is None or after is None else after - before,
-        worst=accuracy.worst,
-        held_out=fmean(held_out) if held_out else None,
+        **_figures(totals.evaluations.report(totals.version)),
         bytes_up=totals.bytes_up,
         bytes_down=totals.bytes_down,
         seconds=closes[-1].at - events[0].at if closes else 0.0,
@@ -107,7 +111,22 @@ def _read(name: str, events: Sequence[Event]) -> _Run:
     )
     settings = _numbers(experiment.model_dump(mode="json", exclude={"name", "seed"}))
     settings["code_version"] = totals.started.code_version
-    return _Run(line, experiment, settings, ImageSet.of(experiment, events), list(_absences(name, events, totals)))
+    measure, shown = measured(totals.evaluations)
+    aucs = shown.report(totals.version) if measure == "AUC" else None
+    return _Run(line, experiment, settings, ImageSet.of(experiment, events), [*_absences(name, events, totals)], aucs)
+
+
+def _figures(scores: Accuracies) -> dict[str, Any]:
+    """The fields of a `ComparedRun` that say how good it is."""
+    before, after = scores.change()
+    held_out = [h.final for h in scores.held_out.values() if h.final is not None]
+    return {
+        "zero_shot": before,
+        "mean": scores.mean,
+        "gain": None if before is None or after is None else after - before,
+        "worst": scores.worst,
+        "held_out": fmean(held_out) if held_out else None,
+    }
 
 
 def _numbers(value: Any) -> Any:

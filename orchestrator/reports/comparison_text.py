@@ -24,7 +24,8 @@ IN_EVERY_LINE = ("method.name", "codec.name", "rounds.quorum", "rounds.in_flight
 
 def print_comparison(result: Comparison, console: Console) -> None:
     """Print the runs, the settings of the groups, and how the groups compare."""
-    print_lines(console, "accuracy of the last version in %; gain: of the mean over zero-shot")
+    measure, result = "the owners' AUC" if result.by_auc else "accuracy", result.shown
+    print_lines(console, f"{measure} of the last version in %; gain: of the mean over zero-shot")
     console.print(table(*run_rows(result)))
     if any(line.virtual for line in result.runs):
         marked = "" if all(line.virtual for line in result.runs) else " where marked v"

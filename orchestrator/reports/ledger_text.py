@@ -12,9 +12,15 @@ from rich.table import Table
 from quorate.orchestrator.formatting import counted, one_line, percent, size, table
 from quorate.schemas.site_records import SentRecord
 
-ACCURACIES = {"accuracy": "test", "validation": "validation", "zero_shot": "zero-shot", "tail": "rare classes"}
+ACCURACIES = {
+    "auc": "AUC", "zero_shot_auc": "zero-shot AUC",
+    "accuracy": "test", "validation": "validation", "zero_shot": "zero-shot", "tail": "rare classes",
+}  # fmt: skip
 PER_CLASS = ("predictions", "zero_shot_predictions", "personal_predictions", "validation_predictions")
-_COMPARED = {"equal_classes": "balanced alone", "other_owners": "other owners' models", "earlier": "version 0"}
+_COMPARED = {
+    "equal_classes": "balanced alone", "other_owners": "other owners' models", "earlier": "version 0",
+    "auc_own_images": "AUC alone", "auc_other_owners": "AUC of other owners' models", "auc_earlier": "AUC of version 0",
+}  # fmt: skip
 
 
 @dataclass
@@ -123,5 +129,7 @@ def _scores(result: dict[str, Any]) -> Iterator[str]:
         yield f"{metrics['near_copies']:g} with a near copy"
     if any(name in result for name in PER_CLASS):
         yield "counts and scores per class"
+    if result.get("thresholds"):
+        yield "histograms for the thresholds"
     if result.get("failed"):
         yield f"failed: {result['failed']}"

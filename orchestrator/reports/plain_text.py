@@ -29,10 +29,10 @@ from quorate.orchestrator.reports.screen import Step, step_lines
 from quorate.orchestrator.reports.verdict import verdicts
 from quorate.orchestrator.storage.journal import read_ends
 from quorate.schemas._trust import examples_file
-from quorate.schemas.class_scores import Scores, ranking_scores, weakest_first
+from quorate.schemas.class_scores import Scores, weakest_first
 from quorate.schemas.events import StartedEvent, first
+from quorate.schemas.measure import measure_of, owner_scores
 from quorate.schemas.messages import ALL
-from quorate.schemas.objective import ACCURACY
 from quorate.schemas.privacy import unit_word
 from quorate.schemas.report import Report
 from quorate.schemas.run_records import LedgerEntry
@@ -64,7 +64,7 @@ def print_timeline(timeline: RunTimeline, console: Console) -> None:
         print_lines(console, line, wrap=True)
     lines = []
     if timeline.rounds or timeline.open:
-        lines.append(_columns(COLUMNS))
+        lines.append(_headings(timeline.rounds))
     for round_ in timeline.rounds:
         lines += [round_numbers(round_), *_fill(round_notes(round_, width), width)]
     if timeline.open:
@@ -80,7 +80,7 @@ def print_timeline(timeline: RunTimeline, console: Console) -> None:
 
 def print_round(round_: TimelineRound, console: Console, *, status: str = "") -> None:
     """Print every name and every reason of one round. status: of the round, if it is not closed."""
-    lines = [_columns(COLUMNS), round_numbers(round_) + (f"  ({status})" if status else "")]
+    lines = [_headings([round_]), round_numbers(round_) + (f"  ({status})" if status else "")]
     details = {
         "asked": round_.asked,
         "arrived" if status else "counted": round_.counted,
@@ -91,6 +91,7 @@ def print_round(round_: TimelineRound, console: Console, *, status: str = "") ->
         "sent again": [f"{r.task} as attempt {r.attempt}: {r.reason}" for r in round_.resent],
         "ignored": [f"{count} {reason}" for reason, count in round_.ignored.items()],
         "accuracy in %": [f"{who} {percent(a, unit='')}" for who, a in sorted(round_.accuracy.items())],
+        "AUC in %": [f"{who} {percent(a, unit='')}" for who, a in sorted(round_.auc.items())],
     }
     for name, parts in details.items():
         if parts:
@@ -177,12 +178,12 @@ def _print_sentences(sentences: Iterable[str], console: Console) -> None:
 def _figures(report: Report) -> Iterator[str]:
     if report.left_out and report.accuracy.mean is not None:
         yield f"mean and worst are of the scored owners{not_counting(report.left_out)}"
-    if unpaired := report.accuracy.unpaired():
-        yield f"left out of mean and worst: {counted(unpaired, 'owner')} with only one accuracy"
-    if report.accuracy.held_out:
+    if unpaired := owner_scores(report).unpaired():
+        yield f"left out of mean and worst: {counted(unpaired, 'owner')} with only one {measure_of(report)}"
+    if owner_scores(report).held_out:
         yield "* held out: nobody trains on it"
-    yield from _meaning(report)
-    if report.classes:
+    yield from short_report.meaning(report)
+    if report.classes and not report.ranking:
         yield _class_lines(report)
     yield _ending(report, f" ({report.virtual_seconds:.1f} s of virtual time)" if report.virtual_seconds else "")
     yield (
@@ -193,12 +194,6 @@ def _figures(report: Report) -> Iterator[str]:
     yield from map(plain, notes(report))
     if set(report.trained_on) - {"cpu"}:
         yield f"trained on {', '.join(f'{plain(d)} ({n})' for d, n in report.trained_on.items())}"
-
-
-def _meaning(report: Report) -> Iterator[str]:
-    if report.objective in ACCURACY:
-        ranking = ", ".join(f"{name} {percent(value)}" for name, value in ranking_scores(report.scores).items())
-        yield f"{ACCURACY[report.objective]}\n{ranking}".strip()
 
 
 def _ending(report: Report, more: str) -> str:
@@ -217,9 +212,10 @@ def notes(report: Report) -> Iterator[str]:
     """Lines on the best version, queries, the privacy budget and warnings, where there is something to say."""
     if (best := report.best) and best.version != report.version:
         mean = percent(best.mean) + not_counting(best.left_out)
-        yield f"best by validation: version {best.version}, with a mean of {mean} (best.safetensors)"
+        score = "a mean top-1 accuracy" if report.ranking else "a mean"
+        yield f"best by validation: version {best.version}, with {score} of {mean} (best.safetensors)"
     chosen = [(c.name, c.threshold) for c in sorted(report.classes, key=lambda c: c.images) if c.threshold]
-    for name, at in chosen[:WEAKEST]:
+    for name, at in () if report.ranking else chosen[:WEAKEST]:
         scores = f"recall {percent(at.recall)}, precision {percent(at.precision)}"
         yield f"{name} above its threshold of {share(at.probability)}: {scores}"
     if report.queries:
@@ -248,7 +244,7 @@ def _findings(report: Report) -> Iterator[str]:
     """What the training has changed, and the verdict; nothing for a run that did not finish."""
     if report.status != "finished":
         return
-    accuracy = report.accuracy
+    accuracy = owner_scores(report)
     pairs = {} if report.benefit else {"mean": accuracy.change(), "worst owner": accuracy.change(min)}
     pairs |= {f"held out {name}": (held.zero_shot, held.final) for name, held in accuracy.held_out.items()}
     changes = [
@@ -258,7 +254,8 @@ def _findings(report: Report) -> Iterator[str]:
     ]
     if changes:
         lacking = "" if report.benefit else not_counting(report.left_out)
-        yield f"accuracy from zero-shot to version {report.version}: {listed(changes, MOST_CHANGES)}{lacking}"
+        span = f"from zero-shot to version {report.version}"
+        yield f"{measure_of(report)} {span}: {listed(changes, MOST_CHANGES)}{lacking}"
     yield from verdicts(report)
 
 
@@ -286,8 +283,13 @@ def round_numbers(round_: TimelineRound) -> str:
     """The numbers of a version, below the headings."""
     counts = (round_.asked, round_.counted, round_.late, round_.without, round_.rejected, round_.lost)
     waits = (_seconds(round_.quorum_s), _seconds(round_.grace_s))
-    cells = (round_.version, _seconds(round_.at), *map(len, counts), *waits, percent(round_.mean, unit=""))
+    cells = (round_.version, _seconds(round_.at), *map(len, counts), *waits, percent(round_.score, unit=""))
     return _columns(cells).rstrip(" –")
+
+
+def _headings(rounds: Iterable[TimelineRound]) -> str:
+    *others, last = COLUMNS
+    return _columns([*others, "AUC %" if any(round_.auc for round_ in rounds) else last])
 
 
 def _columns(cells: Iterable[object]) -> str:
@@ -356,7 +358,7 @@ def _seconds(value: float | None) -> str:
 
 
 def _client_table(report: Report) -> Table:
-    accuracy, weight = report.accuracy, sum(s.weight for s in report.ledger.values())
+    accuracy, weight = owner_scores(report), sum(s.weight for s in report.ledger.values())
     rows: list[tuple[str, ...]] = []
     for client, final in accuracy.final.items():
         entry = report.ledger.get(client, LedgerEntry())
@@ -370,7 +372,7 @@ def _client_table(report: Report) -> Table:
     rows += [(f"{domain} *", *_percents(held.zero_shot, held.final)) for domain, held in accuracy.held_out.items()]
     head = ["owner", "zero-shot", "final", "asked", "accepted", "late", "rejected", "lost", "weight"]
     head += ["adapter"] if report.adapters else []
-    return table(head, rows, title=f"run {report.run}: accuracy in %, updates, share of the weight in %")
+    return table(head, rows, title=f"run {report.run}: {measure_of(report)} in %, updates, share of the weight in %")
 
 
 def _percents(*values: float | None) -> Iterator[str]:

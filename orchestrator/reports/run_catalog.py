@@ -6,7 +6,7 @@ Never imports torch.
 import contextlib
 import json
 import re
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from functools import cached_property
 from pathlib import Path
 from typing import Any, TypeVar
@@ -39,6 +39,8 @@ from quorate.schemas.errors import (
     StoreError,
 )
 from quorate.schemas.evaluations import mean
+from quorate.schemas.measure import Measure, measure_of, owner_scores
+from quorate.schemas.ranking import AUC
 from quorate.schemas.report import Report
 from quorate.schemas.run_records import Commit, Event
 from quorate.schemas.short_names import short_names_in
@@ -100,12 +102,15 @@ class RunCatalog:
         timeline = _timeline(name, TimelineBuilder(events), owner=self._owner(name), versions=versions)
         return self._with_cancellation(timeline.model_copy(update={"version": last.version if last else 0}))
 
-    def scores(self, run: RunTimeline) -> tuple[float | None, float | None]:
-        """The mean and the worst accuracy of the clients: in the report, or else at the latest evaluation."""
+    def scores(self, run: RunTimeline) -> tuple[float | None, float | None, Measure]:
+        """The mean and the worst of the clients, and their measure: in the report, or else at the latest evaluation."""
         if run.report:
-            return run.report.accuracy.mean, run.report.accuracy.worst
-        known = _latest_accuracies(Commits(run.run, self.blobs))
-        return mean(known), min(known, default=None)
+            scores = owner_scores(run.report)
+            return scores.mean, scores.worst, measure_of(run.report)
+        latest = _latest_scores(Commits(run.run, self.blobs))
+        aucs = [facts[AUC] for facts in latest if AUC in facts]
+        known = aucs or [facts["accuracy"] for facts in latest]
+        return mean(known), min(known, default=None), "AUC" if aucs else "accuracy"
 
     def events(self, name: str) -> list[Event]:
         """The committed events of a run. Raises ConfigError if there is no run with that name."""
@@ -190,14 +195,14 @@ class RunCatalog:
             return None
 
 
-def _latest_accuracies(commits: Commits) -> list[float]:
-    """Those of the clients at the latest version that all have evaluated, or as many as any."""
-    last, found = commits.last(), dict[int, dict[str | None, float]]()
+def _latest_scores(commits: Commits) -> list[Mapping[str, Any]]:
+    """What the clients have reported of the latest version that all have evaluated, or as many as any."""
+    last, found = commits.last(), dict[int, dict[str | None, Mapping[str, Any]]]()
     tested = {c for d in last.descriptions for c, split in d.clients.items() if split.tested} if last else set()
     for key in list(commits.blobs.keys(keys.versions(commits.run)))[: -SEARCHED - 1 : -1]:
         for event in commits.events(commits.journal_of(key)):
             if event.event == "evaluated" and event.client in tested and "accuracy" in event.facts:
-                found.setdefault(event.version, {})[event.client] = event.facts["accuracy"]
+                found.setdefault(event.version, {})[event.client] = event.facts
         if any(len(accuracies) == len(tested) for accuracies in found.values()):
             break
     return list(found[max(found, key=lambda version: (len(found[version]), version))].values()) if found else []

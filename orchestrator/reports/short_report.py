@@ -12,14 +12,17 @@ from quorate.orchestrator.reports._sentences import (
     Answer,
     Detail,
     has_interval,
+    headline,
     is_level,
     points,
 )
+from quorate.orchestrator.reports._tables import WITHIN_OWNERS
 from quorate.orchestrator.reports._topics import topics
 from quorate.orchestrator.reports.absences import not_counting
 from quorate.orchestrator.reports.screen import Step, screen
 from quorate.schemas.benefit import PERSONAL_METHODS, Question
 from quorate.schemas.class_scores import ranking_scores
+from quorate.schemas.measure import Measure, owner_scores
 from quorate.schemas.objective import ACCURACY
 from quorate.schemas.report import Accuracies, Report
 from quorate.schemas.timeline import RunTimeline
@@ -27,6 +30,7 @@ from quorate.schemas.timeline import RunTimeline
 _UNCLEAR = "unclear"
 _LONGEST_LIST = 80
 """Characters of a list of owners with their accuracies. Of a longer one, only the lowest and the highest are named."""
+_NO_AUC = "The AUC needs scores per class, which evaluate.per_class or the sites' policies withhold."
 
 
 def lines(report: Report, steps: Sequence[Step], width: int, facts: Sequence[str] = (), method: str = "") -> list[str]:
@@ -38,8 +42,7 @@ def lines(report: Report, steps: Sequence[Step], width: int, facts: Sequence[str
 
 def result(report: Report, method: str = "") -> Iterator[str]:
     """How good the model is, or why there is none. The first sentence is the answer."""
-    accuracy, benefit = report.accuracy, report.benefit
-    before, after = accuracy.change()
+    accuracy, benefit, after = owner_scores(report), report.benefit, headline(report)[1]
     if report.status != "finished":
         how = "has failed" if report.status == "failed" else f"is {report.status}"
         yield f"Result: run {report.run} {how} after {counted(report.version, 'version')}."
@@ -51,24 +54,33 @@ def result(report: Report, method: str = "") -> Iterator[str]:
         start = f"Result: the {model} has" if report.status == "finished" else "Its last model has"
         if method in PERSONAL_METHODS and len(accuracy.final) > 1:
             start = f"{'Result: the' if report.status == 'finished' else 'Its last'} personal models have"
-        lacking = not_counting([*report.left_out, *accuracy.only_final()])
-        yield f"{start} an accuracy of {percent(after)}{_zero_shot(before)}{lacking}."
-        yield from _owners(accuracy)
+        yield f"{start} {_score(report)}."
+        yield from _owners(accuracy, "AUC at" if report.ranking else "Mean of")
     yield from _held_out(accuracy)
-    if report.objective in ACCURACY and after is not None:
-        ranking = ", ".join(f"{name} {percent(value)}" for name, value in ranking_scores(report.scores).items())
-        yield f"{ACCURACY[report.objective]} {ranking}".strip()
+    if after is not None and (said := " ".join(meaning(report))):
+        yield said
     answers = (s for section in _sections.sections(report) for s in section.sentences if isinstance(s, Answer))
     yield from (f"{answer[0].upper()}{answer[1:]}." for answer in answers)
 
 
-def so_far(run: RunTimeline, mean: float | None, worst: float | None) -> list[str]:
-    """How far a run without a report is. mean, worst: the accuracies of its owners at the latest evaluation."""
+def meaning(report: Report) -> Iterator[str]:
+    """What the accuracy of several labels or captions means, and their other scores; nothing beside an AUC."""
+    if report.ranking or report.objective not in ACCURACY:
+        return
+    yield ACCURACY[report.objective]
+    if others := ranking_scores(report.scores):
+        yield ", ".join(f"{name} {percent(value)}" for name, value in others.items())
+    elif report.objective == "multi_label" and report.accuracy.mean is not None and not report.classes:
+        yield _NO_AUC
+
+
+def so_far(run: RunTimeline, mean: float | None, worst: float | None, measure: Measure = "accuracy") -> list[str]:
+    """How far a run without a report is. mean, worst: the scores of its owners at the latest evaluation."""
     state = {"unfinished": "was interrupted", "failed": "has failed"}.get(run.status, f"is {run.status}")
     said = [f"Result: none yet. Run {run.run} {state} at version {run.version} of {run.versions}."]
     said += [f"reason: {run.reason}"] if run.reason else []
     if mean is not None:
-        said.append(f"The latest accuracy is {percent(mean)}, and {percent(worst)} at the weakest owner.")
+        said.append(f"The latest {measure} is {percent(mean)}, and {percent(worst)} at the weakest owner.")
     return said + ([f"Its last event was {ago(run.last)}."] if run.last else [])
 
 
@@ -99,20 +111,31 @@ def ending(report: Report, folder: Path | None) -> str:
     return f"{took} {duration(report.seconds)}{tested}{f'; {folder}/ holds the result' if folder else ''}."
 
 
+def _score(report: Report) -> str:
+    before, after = headline(report)
+    if report.ranking is None:
+        lacking = not_counting([*report.left_out, *report.accuracy.only_final()])
+        return f"an accuracy of {percent(after)}{_zero_shot(before)}{lacking}"
+    auc, precision = report.ranking.auc, report.scores.average_precision
+    said = f"a mean AUC of {percent(after)} ({percent(auc.low, '')}-{percent(auc.high, '')}"
+    said += ")" if before is None else f"; {percent(before)} without training)"
+    return said + ("" if precision is None else f" and an mAP of {percent(precision)}") + not_counting(report.left_out)
+
+
 def _zero_shot(accuracy: float | None) -> str:
     return "" if accuracy is None else f" ({percent(accuracy)} without training)"
 
 
-def _owners(accuracy: Accuracies) -> Iterator[str]:
+def _owners(accuracy: Accuracies, start: str) -> Iterator[str]:
     unpaired = set(accuracy.only_final())
     known = {name: value for name, value in accuracy.final.items() if value is not None and name not in unpaired}
     each = ", ".join(f"{name} {percent(value)}" for name, value in known.items())
     if len(known) > 1 and len(each) <= _LONGEST_LIST:
-        yield f"Mean of {len(known)} owners: {each}."
+        yield f"{start} {len(known)} owners: {each}."
     elif len(known) > 1:
         lowest = min(known, key=known.__getitem__)
         span = f"from {percent(known[lowest])} ({lowest}) to {percent(max(known.values()))}"
-        yield f"Mean of {len(known):,} owners, {span}."
+        yield f"{start} {len(known):,} owners, {span}."
 
 
 def _held_out(accuracy: Accuracies) -> Iterator[str]:
@@ -130,12 +153,13 @@ def _asked(report: Report) -> Iterator[tuple[str, Question]]:
 
 
 def _questions(report: Report, method: str) -> Iterator[str]:
-    """The three questions as a table, with an answer in one word."""
+    """The questions as a table, with an answer in one word."""
     if report.benefit is None:
         return
     subject = report.benefit.baseline or "joining"
     model = "personal" if method in PERSONAL_METHODS else "  joint"
-    yield f"{f'Did {subject} help?':<35} {'answer':<10} {'alone':>7} {model}  gain in points"
+    title = f"Did {subject} help?" + (" (mean AUC)" if report.ranking else "")
+    yield f"{title:<35} {'answer':<10} {'alone':>7} {model}  gain in points"
     for words, question in _asked(report):
         row = f"  {words:<33} {_answer(question):<10}"
         if mean := question.mean:
@@ -162,3 +186,4 @@ def _legend(report: Report) -> Iterator[str]:
     said += f" Unclear: {TOO_FEW}." if _UNCLEAR in map(_answer, asked) else ""
     fewest, owners = min((len(q.owners) for q in asked if q.mean), default=0), len(report.accuracy.final)
     yield said + (f" Some rows cover only {fewest:,} of {owners:,} owners." if 0 < fewest < owners else "")
+    yield from [WITHIN_OWNERS] if report.ranking else []

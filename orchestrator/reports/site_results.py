@@ -1,6 +1,6 @@
 """The results that a site has kept, as a table of its scores. Never loads torch."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
 from rich.console import Console
@@ -12,6 +12,7 @@ from quorate.orchestrator.storage.kept_versions import (  # noqa: F401 - earlier
     journal,
 )
 from quorate.schemas.messages import ClientResult
+from quorate.schemas.ranking import AUC, ZERO_SHOT_AUC
 from quorate.workers.governance.kept_results import KeptResults
 from quorate.workers.governance.site_file import site_here
 
@@ -29,29 +30,47 @@ def own_scores(results: KeptResults) -> Iterator[dict[str, Any]]:
     for run in results.runs():
         evaluations = evaluations_up_to(results, run, results.versions(run)[-1])
         last = evaluations[-1]
-        before = {r.client: r.metrics["zero_shot"] for e in evaluations for r in e.results if "zero_shot" in r.metrics}
+        before = {r.client: r.metrics for e in evaluations for r in e.results if "zero_shot" in r.metrics}
         now = {r.client: r for e in evaluations if e.version == last.version for r in e.results}
         experiment = last.setting.experiment
         facts = {"run": run, "version": last.version, "versions": experiment.rounds.versions, "last": last.time}
         for owner in (*last.clients, *last.held_out):
             result = now.get(owner, ClientResult(client=owner))
-            scores = dict.fromkeys(SCORES) | {"zero_shot": before.get(owner), "joint": result.metrics.get("accuracy")}
+            untrained = before.get(owner, {})
+            scores = dict.fromkeys(SCORES)
+            scores |= {"zero_shot": untrained.get("zero_shot"), "joint": result.metrics.get("accuracy")}
             if result.baselines:  # all four are then measured in the same way
                 scores = result.baselines.model_dump(include=set(SCORES))
             balanced = bool(result.baselines) and experiment.evaluate.score != "accuracy"
             split = last.clients.get(owner)
             in_folds = {"cross_validated": True} if split and split.cross_validated and not split.test else {}
-            yield facts | {"owner": owner, "balanced": balanced} | scores | in_folds
+            yield facts | {"owner": owner, "balanced": balanced} | scores | in_folds | _aucs(result, untrained)
+
+
+def _aucs(result: ClientResult, untrained: Mapping[str, float]) -> dict[str, Any]:
+    """The same scores as mean AUCs, if the owner has one."""
+    if AUC not in result.metrics:
+        return {}
+    own, personal = result.comparisons.get("auc_own_images"), result.comparisons.get("auc_personal")
+    aucs = (untrained.get(ZERO_SHOT_AUC), own and own.before, result.metrics[AUC], personal and personal.after)
+    return {"auc": dict(zip(SCORES, aucs, strict=True))}
 
 
 def print_scores(rows: Sequence[dict[str, Any]], console: Console) -> None:
-    """Print the rows of `own_scores`."""
+    """Print the rows of `own_scores`: a table of those with an AUC, and one of the others."""
+    if with_auc := [row | row["auc"] | {"balanced": False} for row in rows if "auc" in row]:
+        _print_table(with_auc, "mean AUC", console)
+    if others := [row for row in rows if "auc" not in row]:
+        _print_table(others, "accuracy", console)
+
+
+def _print_table(rows: Sequence[dict[str, Any]], measure: str, console: Console) -> None:
     cells = [
         (r["run"], r["owner"], f"{r['version']}/{r['versions']}", ago(r["last"]), *(percent(r[s], "") for s in SCORES))
         for r in rows
     ]
     head = ("run", "owner", "version", "last", "zero-shot", "alone", "joint", "personal")
-    title = "Results at this site: accuracy in % on its own test images"
+    title = f"Results at this site: {measure} in % on its own test images"
     if folded := dict.fromkeys(row["run"] for row in rows if row.get("cross_validated")):
         title += f" (cross-validated for {', '.join(folded)})"
     if any(row["balanced"] for row in rows):

@@ -17,6 +17,7 @@ from quorate.schemas import events as kinds
 from quorate.schemas.decisions import Asked, Decision, Expired, Resent, Retried, read_entry
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.evaluations import Evaluations, mean
+from quorate.schemas.measure import measured
 from quorate.schemas.messages import Manifest, TaskFailure
 from quorate.schemas.run_records import Commit, Event, OpenTask
 from quorate.schemas.timeline import LateUpdate, MissingUpdate, Resending, TimelineRound
@@ -54,7 +55,7 @@ class TimelineBuilder:
 
     def rounds(self) -> tuple[TimelineRound, ...]:
         """All closed rounds, in order."""
-        rounds = []
+        rounds, (measure, shown) = [], measured(self.evaluations)
         for version, facts in self.closed.items():
             accuracies = {
                 "accuracy": self.evaluations.known_at(version),
@@ -62,6 +63,8 @@ class TimelineBuilder:
                 "left_out": self.evaluations.left_out(version),
                 **{name: mean(facts.get(name, ())) for name in REPORTED},
             }
+            if measure == "AUC":
+                accuracies |= {"auc": shown.known_at(version), "mean_auc": mean(shown.at(version).clients.values())}
             rounds.append(TimelineRound.model_validate(facts | accuracies))
         return tuple(rounds)
 

@@ -69,7 +69,8 @@ def test_predictions_have_the_recall_that_the_run_reports(results, table):
 def test_reports_name_the_scores(results, objective, score):
     result = results[objective, "fedclip"]
     for text in (command("report", result.name), result.report().read_text(encoding="utf-8")):
-        assert score in " ".join(text.split()) and "Accuracy is" in text and "confusion matrix" not in text
+        assert score in " ".join(text.split()) and "confusion matrix" not in text
+        assert ("AUC" if score == "mAP" else "Accuracy is") in text
 
 
 def test_pictures_show_all_labels_and_no_captions(results, table):

@@ -82,7 +82,7 @@ def _accuracy(axes: Axes, data: PageData) -> None:
         ends["validation"] = float(data.validation.versions[-1]), data.validation.values[-1], PALETTE[0]
     label_ends(axes, ends)
     axes.yaxis.set_major_formatter(lambda value, _: f"{100 * value:.0f} %")
-    axes.set(xlabel="version", ylabel="accuracy")
+    axes.set(xlabel="version", ylabel=data.measure)
     whole_numbers(axes.xaxis)
     known = {name: curve for name, (curve, _) in lines.items()} | {"validation": data.validation}
     annotate(axes, _notes(data, known, data.mean.versions, percent))
@@ -134,7 +134,9 @@ def _gains(axes: Axes, data: PageData) -> None:
         if interval := _interval(c):
             axes.hlines(row, *interval, color=PALETTE[5], lw=5, alpha=0.5, zorder=1)
     axes.set_yticks(range(len(known)), [short(c.name) for c in known])
-    axes.set(ylim=(len(known) - 0.5, -0.5), xlim=(-0.03, 1.03), xticks=(0, 0.25, 0.5, 0.75, 1), xlabel="accuracy, %")
+    axes.set(
+        ylim=(len(known) - 0.5, -0.5), xlim=(-0.03, 1.03), xticks=(0, 0.25, 0.5, 0.75, 1), xlabel=f"{data.measure}, %"
+    )
     axes.xaxis.set_major_formatter(lambda value, _: f"{100 * value:.0f}")
     legend(axes, 1)
     annotate(axes, {row: _gain_note(c) for row, c in enumerate(known)}, rows=True)

@@ -14,6 +14,7 @@ from quorate.orchestrator.reports.html.drawing import HALF, PALETTE, annotate, l
 from quorate.orchestrator.reports.html.page import template
 from quorate.schemas.comparison import Comparison
 from quorate.schemas.evaluations import Evaluations, mean
+from quorate.schemas.measure import Measure, measured
 from quorate.schemas.run_records import Event
 
 Curve = dict[int, float]
@@ -23,15 +24,18 @@ Curve = dict[int, float]
 def render(comparison: Comparison, journals: Mapping[str, Sequence[Event]]) -> str:
     """The page. journals: the events of each run, by its name."""
     curves: dict[str, dict[str, Curve]] = {}
+    name, comparison = comparison.measure, comparison.shown
     for run, events in journals.items():
-        for measure, version, value in _points(Evaluations(events)):
+        evaluations = Evaluations(events)
+        for measure, version, value in _points(measured(evaluations)[1] if name == "AUC" else evaluations):
             curves.setdefault(measure, {}).setdefault(run, {})[version] = value
     charts = {
-        measure: Markup(svg(measure, partial(_draw, comparison=comparison, curves=of_runs), HALF, 3.0))
+        measure: Markup(svg(measure, partial(_draw, comparison=comparison, curves=of_runs, measure=name), HALF, 3.0))
         for measure, of_runs in curves.items()
     }
     return template("comparison.html").render(
         comparison=comparison,
+        measure=name,
         charts=charts,
         settings=[comparison_text.group_line(group) for group in comparison.groups],
         runs=comparison_text.run_rows(comparison),
@@ -59,7 +63,7 @@ def _lacks_more(evaluations: Evaluations, version: int) -> bool:
     return not evaluations.known_at(last).keys().isdisjoint(evaluations.left_out(version))
 
 
-def _draw(axes: Axes, comparison: Comparison, curves: Mapping[str, Curve]) -> None:
+def _draw(axes: Axes, comparison: Comparison, curves: Mapping[str, Curve], measure: Measure) -> None:
     """A thin line for each run, and a thick one for the mean of each group at the versions that all its runs have."""
     ends, notes = {}, dict[int, list[str]]()
     for group, (style, colour) in zip(comparison.groups, cycle(product(("-", "--", ":"), PALETTE))):
@@ -73,6 +77,6 @@ def _draw(axes: Axes, comparison: Comparison, curves: Mapping[str, Curve]) -> No
             notes.setdefault(version, [f"version {version}"]).append(f"{short(name)}  {percent(value)}")
     label_ends(axes, ends)
     axes.yaxis.set_major_formatter(lambda value, _: f"{round(100 * value, 2):g} %")
-    axes.set(xlabel="version", ylabel="accuracy")
+    axes.set(xlabel="version", ylabel=measure)
     whole_numbers(axes.xaxis)
     annotate(axes, notes)

@@ -3,17 +3,21 @@
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from functools import partial
 from itertools import pairwise
 from statistics import fmean
 from typing import Any
 
 from quorate.orchestrator.reports import summary
-from quorate.orchestrator.reports.confidence_intervals import _grouped_wilson
+from quorate.orchestrator.reports.owner_intervals import owner_interval
+from quorate.orchestrator.reports.ranking import ranking_at
 from quorate.schemas.class_scores import Cell, ClassScores, Scores
 from quorate.schemas.evaluations import Evaluation, Evaluations
 from quorate.schemas.events import AskedEvent, ClosedEvent, Problem, facts_of, of_type
+from quorate.schemas.measure import Measure, measured
 from quorate.schemas.messages import ALL
 from quorate.schemas.privacy import PrivacySpent
+from quorate.schemas.ranking import Ranking
 from quorate.schemas.report import Accuracies
 from quorate.schemas.run_records import Event, LedgerEntry
 from quorate.schemas.timeline import RunTimeline, TimelineRound
@@ -71,6 +75,7 @@ class PageData:
     training and before it. loss: the mean over the updates of a version. lags: {lag: updates}. bytes_up,
     bytes_down: per round, and at the end what came after the last round. privacy: the spent budget by version.
     left_out: who is missing from the mean, for the versions that lack somebody.
+    measure: of `accuracy`, the clients and their curves. ranking: of the version `evaluated`.
     """
 
     timeline: RunTimeline
@@ -98,6 +103,8 @@ class PageData:
     seconds: float
     privacy: Mapping[int, PrivacySpent]
     left_out: Mapping[int, tuple[str, ...]]
+    measure: Measure = "accuracy"
+    ranking: Ranking | None = None
 
     @property
     def shared_domains(self) -> bool:
@@ -108,15 +115,11 @@ class PageData:
 def page_data(timeline: RunTimeline, events: Sequence[Event]) -> PageData:
     """The figures of a run from its events. The timeline must be of the same run."""
     totals, bytes_up, bytes_down = _traffic(events)
-    evaluations = totals.evaluations
+    measure, evaluations = measured(totals.evaluations)
     versions = [evaluations.at(version) for version in sorted(evaluations.accuracies)]
     latest = max((v.version for v in versions if v.clients), default=None)
     accuracy, times = evaluations.report(latest or 0), _times(events)
-
-    def curves(group: Callable[[Evaluation], Mapping[str, float]]) -> dict[str, Curve]:
-        names = sorted({name for v in versions for name in group(v)})
-        return {name: _curve([(v.version, group(v).get(name)) for v in versions], times) for name in names}
-
+    curves = partial(_curves, versions, times)
     return PageData(
         timeline=timeline,
         started=dict(totals.started),
@@ -127,14 +130,14 @@ def page_data(timeline: RunTimeline, events: Sequence[Event]) -> PageData:
         confusion=evaluations.confusion(latest or 0),
         scores=evaluations.scores(latest or 0),
         zero_shot_scores=evaluations.zero_shot_scores(latest or 0),
-        clients=tuple(_clients(events, totals, accuracy, latest or 0)),
+        clients=tuple(_clients(events, totals, accuracy, latest or 0, measure)),
         curves=curves(lambda v: v.clients),
         domains=curves(lambda v: v.domains),
         held_out=curves(lambda v: v.held_out),
         mean=_curve([(v.version, fmean(v.clients.values()) if v.clients else None) for v in versions], times),
         worst=_curve([(v.version, min(v.clients.values(), default=None)) for v in versions], times),
         loss=_curve([(r.version, r.loss) for r in timeline.rounds], times),
-        validation=_curve(_validation(evaluations, timeline), times),
+        validation=_curve(_validation(evaluations, timeline) if measure == "accuracy" else (), times),
         privacy=summary.privacy(events),
         left_out={v.version: names for v in versions if (names := evaluations.left_out(v.version))},
         lags=totals.lags,
@@ -143,6 +146,8 @@ def page_data(timeline: RunTimeline, events: Sequence[Event]) -> PageData:
         wasted_share=totals.wasted_share,
         causes=tuple(_causes(events)),
         seconds=events[-1].at - events[0].at if events else 0.0,
+        measure=measure,
+        ranking=ranking_at(totals.evaluations, latest or 0),
     )
 
 
@@ -153,6 +158,13 @@ def outcomes(rounds: Sequence[TimelineRound]) -> dict[tuple[str, int], str]:
         for outcome in reversed(OUTCOMES):
             by_client |= {(getattr(u, "client", u), r.version): outcome for u in getattr(r, outcome)}
     return by_client
+
+
+def _curves(
+    versions: Sequence[Evaluation], times: Mapping[int, float], group: Callable[[Evaluation], Mapping[str, float]]
+) -> dict[str, Curve]:
+    names = sorted({name for v in versions for name in group(v)})
+    return {name: _curve([(v.version, group(v).get(name)) for v in versions], times) for name in names}
 
 
 def _curve(accuracies: Iterable[tuple[int, float | None]], times: Mapping[int, float]) -> Curve:
@@ -174,7 +186,9 @@ def _times(events: Sequence[Event]) -> dict[int, float]:
     return {0: first_asked - started, **{e.version: e.at - started for e in events if e.event == "closed"}}
 
 
-def _clients(events: Sequence[Event], totals: Totals, accuracy: Accuracies, version: int) -> Iterator[Client]:
+def _clients(
+    events: Sequence[Event], totals: Totals, accuracy: Accuracies, version: int, measure: Measure
+) -> Iterator[Client]:
     ledger, evaluations = summary.ledger(events, totals), totals.evaluations
     images = {client: split.get("train", 0) for client, split in evaluations.clients.items()}
     all_images, all_weight = sum(images.values()), sum(s.weight for s in ledger.values())
@@ -193,14 +207,8 @@ def _clients(events: Sequence[Event], totals: Totals, accuracy: Accuracies, vers
             without=without[name],
             zero_shot=accuracy.zero_shot[name],
             final=accuracy.final[name],
-            interval=_interval(
-                accuracy.final[name], evaluations.examples.get(name), evaluations.grouped_pairs(version, name)
-            ),
+            interval=owner_interval(evaluations, version, name, measure),
         )
-
-
-def _interval(accuracy: float | None, images: float | None, grouped_pairs: float) -> tuple[float, float] | None:
-    return _grouped_wilson(accuracy, images, grouped_pairs) if accuracy is not None and images else None
 
 
 def _traffic(events: Sequence[Event]) -> tuple[Totals, tuple[int, ...], tuple[int, ...]]:

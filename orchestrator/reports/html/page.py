@@ -12,7 +12,7 @@ import yaml
 from jinja2 import Template
 from markupsafe import Markup
 
-from quorate.orchestrator.formatting import counted, listed
+from quorate.orchestrator.formatting import counted, listed, percent
 from quorate.orchestrator.reports import _sections
 from quorate.orchestrator.reports._sections import Section
 from quorate.orchestrator.reports.absences import not_counting
@@ -50,7 +50,9 @@ def template(name: str) -> Template:
 def render(data: PageData, pictures: Sequence[Picture] = ()) -> str:
     """The page: the result first, and last, folded, how the rounds went. The same data give the same text."""
     report, experiment = data.timeline.report, data.started.get("experiment", {})
-    sections = _sections.sections(report, _sections.Room(ROWS, is_wide=True)) if report else []
+    room = _sections.Room(ROWS, is_wide=True)
+    labels = _sections.labels(data.ranking, room)
+    sections = [s for s in _sections.sections(report, room) if s.key != labels.key] if report else []
     background = [s for s in sections if s.key == "folds" or not (s.sentences or s.table)]
     plots = {name: Markup(svg) for name, svg in charts(data).items()}  # safe: matplotlib escapes names
     return template("run.html").render(
@@ -60,7 +62,7 @@ def render(data: PageData, pictures: Sequence[Picture] = ()) -> str:
         standing=_standing(data, experiment),
         protection=StartedEvent(experiment=experiment).protection,
         scores=[(name, before, after) for name, before, after in _scores(data) if (before, after) != (None, None)],
-        meaning=ACCURACY.get(experiment.get("objective"), ""),
+        meaning=_meaning(data, experiment),
         worries=[*_trouble(data.timeline), *(s for s in sections if s.key in _WORRIES)],
         answers=[s for s in sections if s.key not in _WORRIES and s not in background],
         background=background,
@@ -68,6 +70,7 @@ def render(data: PageData, pictures: Sequence[Picture] = ()) -> str:
         named=NAMED,
         partial=listed([str(version) for version in data.left_out]),
         not_counting=not_counting,
+        labels=labels,
         classes=run_tables.classes(data),
         first_classes=CLASSES,
         matrix=matrix(data.classes, data.confusion) if data.confusion else None,
@@ -82,10 +85,20 @@ def render(data: PageData, pictures: Sequence[Picture] = ()) -> str:
 def _standing(data: PageData, experiment: Mapping[str, Any]) -> str:
     """What was trained, and how far the run has come."""
     timeline, method = data.timeline, experiment.get("method", {}).get("name")
-    parts = [counted(timeline.clients, "owner"), *([counted(len(data.classes), "class")] if data.classes else [])]
+    parts = [
+        counted(timeline.clients, "owner"),
+        *([counted(len(data.classes), "label" if data.ranking else "class")] if data.classes else []),
+    ]
     parts += [f"method {method}, seed {experiment.get('seed', '–')}"] if method else []
     end = f": {SETTLED}" if timeline.reason == SETTLED else f" of {timeline.versions}"
     return f"{', '.join(parts)}; {timeline.status}, version {timeline.version}{end}"
+
+
+def _meaning(data: PageData, experiment: Mapping[str, Any]) -> str:
+    if data.ranking is None:
+        return ACCURACY.get(experiment.get("objective", ""), "")
+    low, high = percent(data.ranking.auc.low, ""), percent(data.ranking.auc.high)
+    return f"The AUC is the mean over the labels, with a 95 % interval of {low} to {high}. Guessing gives 50 %."
 
 
 def _trouble(timeline: RunTimeline) -> list[Section]:
@@ -105,14 +118,15 @@ def _scores(data: PageData) -> Iterator[tuple[str, float | None, float | None]]:
     accuracy = data.accuracy
     left_out = data.left_out.get(data.evaluated or 0, ())
     unscored, lacking = not_counting(left_out), not_counting([*left_out, *accuracy.only_final()])
-    if len(accuracy.final) > 1:
-        yield f"accuracy, mean{lacking}", *accuracy.change()
-        yield f"worst owner{lacking}", *accuracy.change(min)
+    if data.ranking:
+        yield f"AUC, mean{unscored}", data.ranking.zero_shot, data.ranking.auc.value
     else:
-        yield f"accuracy{lacking}", *accuracy.change()
+        yield f"accuracy{', mean' if len(accuracy.final) > 1 else ''}{lacking}", *accuracy.change()
+    if len(accuracy.final) > 1:
+        yield f"worst owner{lacking}", *accuracy.change(min)
     for name, value in ranking_scores(data.scores).items():
         yield name + unscored, ranking_scores(data.zero_shot_scores).get(name), value
-    if data.classes:
+    if data.classes and not data.ranking:
         yield f"F1, mean{unscored}", data.zero_shot_scores.f1, data.scores.f1
     for owner, held in list(accuracy.held_out.items())[:HELD_OUT]:
         yield f"{owner}, held out", held.zero_shot, held.final

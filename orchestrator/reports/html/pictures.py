@@ -4,9 +4,10 @@ import base64
 import io
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
+from math import prod
 from pathlib import Path
 from random import Random
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Self
 
 from PIL import Image
 
@@ -32,6 +33,23 @@ _SEARCHED = 500
 
 Labelled = tuple[Path, str]
 """An image file and its class; empty if that is unknown."""
+
+
+class _KnownLabels(str):
+    """The labels of an image as text. It says nothing about the `unknown` ones, nor about any beyond the `recorded`."""
+
+    unknown: set[str]
+    recorded: set[str]
+
+    def __new__(cls, images: Images, index: int) -> Self:
+        text = super().__new__(cls, _joined(images.texts[index]))
+        text.unknown = set(map(reading, images.unknown[index] if images.unknown else ()))
+        text.recorded = set(map(reading, images.recorded))
+        return text
+
+    def is_known(self, name: str) -> bool:
+        """Whether the data say if the image has this label."""
+        return reading(name) not in self.unknown and (not self.recorded or reading(name) in self.recorded)
 
 
 @dataclass(frozen=True)
@@ -70,7 +88,7 @@ def tested_images(
 
     def labelled(images: Images, index: int) -> Labelled:
         has_one = experiment.objective == "single_label"
-        return images.paths[index], images.classes[images.labels[index]] if has_one else _joined(images.texts[index])
+        return images.paths[index], images.classes[images.labels[index]] if has_one else _KnownLabels(images, index)
 
     return {
         labelled(owner.images, index): fold
@@ -120,10 +138,18 @@ def _predicted(images: Sequence[Labelled], model: "Classifier") -> Iterator[Pict
     for (_, label), found in zip(images, model.classify([path for path, _ in images]), strict=True):
         if isinstance(found, Unreadable):
             raise DataError(found.why)
-        predicted, probability = model.facts.classes[int(found.argmax())], found.max()
-        if model.facts.objective == "multi_label":  # the probability of exactly these labels
-            predicted, probability = _joined(model.labels(found.tolist())), found.maximum(1 - found).prod()
-        yield Picture("", label, predicted, float(probability), name)
+        if model.facts.objective == "multi_label":
+            yield Picture("", label, *_given_labels(model, found.tolist(), label), name)
+        else:
+            yield Picture("", label, model.facts.classes[int(found.argmax())], float(found.max()), name)
+
+
+def _given_labels(model: "Classifier", probabilities: Sequence[float], truth: str) -> tuple[str, float]:
+    """The labels above their thresholds, and the probability of exactly these. Unknown labels are left out."""
+    pairs = zip(model.facts.classes, probabilities, strict=True)
+    known = {name: p for name, p in pairs if not isinstance(truth, _KnownLabels) or truth.is_known(name)}
+    given = [name for name in model.labels(probabilities) if name in known]
+    return _joined(given), prod(p if name in given else 1 - p for name, p in known.items())
 
 
 def _joined(labels: Sequence[str]) -> str:

@@ -56,7 +56,7 @@ def ledger(data: PageData, most: int) -> Table:
 
     shown = sorted(data.clients, key=lambda c: (-abs((c.weight or 0) - (c.data or 0)), c.name))[:most]
     head = ["owner", *kinds.values(), "images", "of data", "of weight", "asked", "accepted", "late", "rejected"]
-    head += ["lost", "without", "zero-shot", "accuracy"]
+    head += ["lost", "without", "zero-shot", data.measure]
     return Table(head, [row(c) for c in shown], range(1, 1 + len(kinds)))
 
 
@@ -72,12 +72,13 @@ def versions(data: PageData, most: int, note_length: int) -> Table:
         [
             str(r.version), seconds(r.at),
             *(str(len(owners)) for owners in (r.asked, r.counted, r.late, r.without, r.rejected, r.lost)),
-            seconds(r.quorum_s), seconds(r.grace_s), percent(r.mean),
+            seconds(r.quorum_s), seconds(r.grace_s), percent(r.score),
             " · ".join(round_notes(r.model_copy(update={"counted": ()}), note_length)),
         ]
         for r in data.timeline.rounds[-most:]
     ]  # fmt: skip
-    head = ["version", "at", "asked", "counted", "late", "without", "rejected", "lost", "quorum", "grace", "mean"]
+    head = ["version", "at", "asked", "counted", "late", "without", "rejected", "lost", "quorum", "grace"]
+    head.append("AUC" if data.ranking else "mean")
     return Table([*head, "notes"], rows, [len(head)])
 
 
