@@ -1,0 +1,88 @@
+"""Runs what `quorate init` writes on made-up sets: `python -m benchmarks.scale FOLDER IMAGES,CLASSES,OWNERS...`.
+
+It prints the table of docs/scale.md. FOLDER keeps the sets for the next time; 200,000 images take 4 GB there.
+With `--against CHECKOUT` it also runs that release on each set, and scikit-learn on the pooled features. For Linux.
+"""
+
+import argparse
+import json
+import os
+import shutil
+import subprocess
+import sys
+import time
+from dataclasses import dataclass
+from pathlib import Path
+
+import yaml
+
+from benchmarks.machine import ROOT, here
+from benchmarks.markdown import place, table
+
+HEAD = ["images", "classes", "owners", "program", "CPU s", "wall s", "memory GB", "traffic GB", "joint %", "alone %"]
+
+
+@dataclass(frozen=True)
+class Checkout:
+    """A release of Quorate, with which commands run in the folder of a set."""
+
+    root: Path
+    folder: Path
+
+    def measured_run(self) -> list[str]:
+        """Return the cells of HEAD from `program` on."""
+        for left_over in ("runs", ".quorate"):
+            shutil.rmtree(self.folder / left_over, ignore_errors=True)
+        experiment = self._experiment()
+        began, process = time.monotonic(), self._start("run", experiment, "--name", "measured")
+        _, status, used = os.wait4(process.pid, 0)
+        if status:
+            sys.exit(f"the run failed; see {self.folder / 'log'}")
+        seconds, report = time.monotonic() - began, json.loads((self.folder / "runs/measured/report.json").read_text())
+        costs = [f"{used.ru_utime + used.ru_stime:,.0f}", f"{seconds:,.0f}", f"{used.ru_maxrss * 1024 / 1e9:.1f}"]
+        accuracies = [f"{100 * report['benefit']['mean'][model]:.1f}" for model in ("joint", "alone")]
+        traffic = f"{(report['bytes_up'] + report['bytes_down']) / 1e9:.2f}"
+        return [f"Quorate {report['code_version']}", *costs, traffic, *accuracies]
+
+    def _experiment(self) -> str:
+        """What `init` writes, with the set's own tower."""
+        file = self.folder / "experiment.yaml"
+        if self._start("init", "data", "--to", file.name, "--force").wait():
+            sys.exit(f"init failed; see {self.folder / 'log'}")
+        values = yaml.safe_load(file.read_text())
+        values["model"]["backbone"] = {"name": "open_clip", "params": {"weights": str(self.folder / "tower")}}
+        file.write_text(yaml.safe_dump(values))
+        return file.name
+
+    def _start(self, *words: str) -> subprocess.Popen[bytes]:
+        environment = os.environ | {"PYTHONPATH": str(self.root), "QUORATE_CACHE": str(self.folder / "cache")}
+        with (self.folder / "log").open("ab") as log:
+            command = [sys.executable, "-m", "quorate", *words]
+            return subprocess.Popen(command, cwd=self.folder, env=environment, stdout=log, stderr=log)
+
+
+def _in_own_process(module: str, *words: str) -> str:
+    """What a module prints. This process stays small, because a child's peak memory is at least that of its parent."""
+    return subprocess.check_output([sys.executable, "-m", f"benchmarks.scale.{module}", *words], cwd=ROOT, text=True)
+
+
+def main() -> None:
+    """Print the table."""
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("folder", type=Path)
+    parser.add_argument("sizes", nargs="+", metavar="IMAGES,CLASSES,OWNERS")
+    parser.add_argument("--against", type=Path, metavar="CHECKOUT")
+    given, where, rows = parser.parse_args(), here(), []
+    for size in given.sizes:
+        folder = given.folder.absolute() / size.replace(",", "-")
+        _in_own_process("made_up", str(folder), *size.split(","))
+        measured = [Checkout(ROOT, folder).measured_run()]
+        if given.against:
+            measured.append(Checkout(given.against.absolute(), folder).measured_run())
+            measured.append(json.loads(_in_own_process("pooled", str(folder))))
+        rows += [[*(f"{int(number):,}" for number in size.split(",")), *cells] for cells in measured]
+    print(table(HEAD, rows), place(where), sep="\n")
+
+
+if __name__ == "__main__":
+    main()
