@@ -130,6 +130,8 @@ class Evaluate(Frozen):
     folds, and balances sensitivity and specificity unless `score` names another goal.
     alone: at the end, each owner compares the result with a model of its own images alone.
     personal: at the end, each owner adapts the joint model to its own images, and compares it as for `alone`.
+    tuning_images: an owner with more than twice so many training images tries all settings of its own model on only so
+    many, and then the best four on all. That is several times as fast. Null tries all settings on all images.
     all_images: train nothing, and let each site score the model of `start_from` on all images that it has not learned
     from. `quorate evaluate --at SITE` sets it.
     error_rate: the share of wrong answers to keep, such as 0.05. The model says *unsure* where it cannot. Half of the
@@ -148,6 +150,7 @@ class Evaluate(Frozen):
     personal: bool = Field(default=False, exclude_if=operator.not_)
     error_rate: float | None = Field(default=None, gt=0, lt=1, exclude_if=operator.not_)
     all_images: bool = Field(default=False, exclude_if=operator.not_)
+    tuning_images: int | None = Field(default=None, ge=100, exclude_if=operator.not_)
 
     @property
     def counts_validation(self) -> bool:

@@ -5,14 +5,37 @@ frees the plans of one that has ended.
 """
 
 import os
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import Future, ThreadPoolExecutor, wait
-from functools import cache
+from contextvars import ContextVar, copy_context
+from functools import cache, partial
+from itertools import islice
 from typing import TypeVar
 
 import torch
 
 T = TypeVar("T")
+
+spare_threads = ContextVar("spare_threads", default=1)
+"""How many threads torch had before `training.one_thread` took them away."""
+
+
+def side_by_side(jobs: Iterable[Callable[[], T]]) -> Iterator[T]:
+    """Yield the results in order, computed with one of the spare threads each. So they do not depend on how many.
+
+    Only a few jobs are taken at a time, which bounds their memory. Jobs within a job run one after the other.
+    """
+    threads, rest = spare_threads.get(), iter(jobs)
+    while some := list(islice(rest, 2 * threads if threads > 1 else 1)):
+        if len(some) == 1:
+            yield some.pop()()
+        else:
+            yield from run_all([partial(copy_context().run, _on_one_thread, job) for job in some], "jobs", threads)
+
+
+def _on_one_thread(job: Callable[[], T]) -> T:
+    spare_threads.set(1)
+    return job()
 
 
 def run_all(jobs: Iterable[Callable[[], T]], pool: str, size: int) -> list[T]:

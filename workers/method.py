@@ -69,6 +69,7 @@ class Traits:
     inner_blocks: it uses the statistics of `model.inner_blocks`. A feature is then the embedding followed by the
     vectors of `Setting.statistics`, each scaled to length 1. See INNER for the names of its tensors.
     cross_validates: with `use_all_labels` it gets `Client.folds`, and has the models of `Method.without`.
+    chunked: it takes the features of a large owner in chunks, as `workers.data.half_features.HalfFeatures`.
     fast_server_lr: the default of `rounds.server_lr` with `rounds.tolerance` and `model.inner_blocks`. A method that
     names one takes `server_lr` even if it combines the updates itself.
     """
@@ -94,6 +95,7 @@ class Traits:
     inner_blocks: bool = False
     cross_validates: bool = False
     fast_server_lr: float | None = None
+    chunked: bool = False
 
 
 @dataclass(frozen=True)

@@ -21,6 +21,7 @@ from quorate.schemas.experiment import Experiment
 from quorate.workers import conditioning, objectives
 from quorate.workers.data.lazy_images import in_batches
 from quorate.workers.device import within_memory
+from quorate.workers.lasting_threads import spare_threads
 from quorate.workers.method import Client, Examples, Update
 from quorate.workers.optimiser import Adam, Sgd
 from quorate.workers.rare_classes import balanced_weights
@@ -372,10 +373,15 @@ def logits_of(module: nn.Module, examples: Examples) -> torch.Tensor:
 
 @contextmanager
 def one_thread() -> Iterator[None]:
-    """Compute on one thread. The last bits of a matrix product depend on how many threads share it."""
+    """Compute on one thread. The last bits of a matrix product depend on how many threads share it.
+
+    Independent work can still use the others, with `lasting_threads.side_by_side`.
+    """
     threads = torch.get_num_threads()
+    spare = spare_threads.set(max(threads, spare_threads.get()))
     torch.set_num_threads(1)
     try:
         yield
     finally:
+        spare_threads.reset(spare)
         torch.set_num_threads(threads)

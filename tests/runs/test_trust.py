@@ -130,7 +130,7 @@ def test_a_search_that_is_late_stops_encoding_the_other_owners(monkeypatch):
     monkeypatch.setattr(_copy_search, "IMAGES_AT_ONCE", 4)
     monkeypatch.setattr(_copy_search, "_check_time", Mock(side_effect=[None, OutOfTime]))
     owners, resources = [Mock(images="ab") for _ in range(6)], Mock()
-    resources.encode.return_value, resources.examples.return_value = 0, (MagicMock(), 0)
+    resources.encode.return_value, resources.features_of.return_value = 0, (MagicMock(), 0)
     with pytest.raises(OutOfTime):
         list(_copy_search.CopySearch("r", Mock(), resources, owners)._embeddings(owners, until=0))
     assert [call.args[1] for call in resources.encode.call_args_list] == [owners[:2]]

@@ -13,6 +13,8 @@ from dataclasses import dataclass
 import torch
 from torch.nn import functional
 
+from quorate.workers.data.half_features import Rows, in_chunks
+
 NEIGHBOURS = 32
 """The images around a test image that are looked at. A cluster must be smaller."""
 
@@ -61,15 +63,21 @@ def evenly(count: int, most: int) -> torch.Tensor:
     return torch.arange(taken) * count // max(1, taken)
 
 
-def feature_points(features: torch.Tensor) -> torch.Tensor:
-    """Unit vectors (N, at most AXES) in which no few directions, such as class or brightness, decide the distances."""
-    sample = functional.normalize(features[evenly(len(features), MOST_FOR_AXES)], dim=1).double()
+def feature_points(*features: Rows) -> torch.Tensor:
+    """Unit vectors (N, at most AXES) in which no few directions, such as class or brightness, decide the distances.
+
+    features: of all images, in any number of parts.
+    """
+    sizes = [len(part) for part in features]
+    is_sampled = torch.zeros(sum(sizes), dtype=torch.bool).index_fill_(0, evenly(sum(sizes), MOST_FOR_AXES), True)
+    sampled = (part[own.nonzero()[:, 0]] for part, own in zip(features, torch.split(is_sampled, sizes), strict=True))
+    sample = functional.normalize(torch.cat(list(sampled)), dim=1).double()
     centre = sample.mean(dim=0)
     variances, axes = torch.linalg.eigh((sample - centre).T @ (sample - centre))
     variances, axes = variances.flip(0)[:AXES].clamp(min=1e-9), axes.flip(1)[:, :AXES]
     projection = (axes / (variances + variances[:DAMPED_AXES][-1]).sqrt()).float()
-    parts = [(functional.normalize(rows, dim=1) - centre.float()) @ projection for rows in torch.split(features, 4096)]
-    return functional.normalize(torch.cat(parts), dim=1)
+    chunks = (functional.normalize(rows, dim=1) - centre.float() for part in features for rows in in_chunks(part))
+    return torch.cat([functional.normalize(rows @ projection, dim=1) for rows in chunks])
 
 
 def pixel_points(grey: torch.Tensor) -> torch.Tensor:

@@ -34,9 +34,3 @@ class UnitParts(nn.Module):
     def forward(self, x: torch.Tensor) -> torch.Tensor:
         """Raw features (B, sum of the widths) -> the input of a method with the trait `inner_blocks`."""
         return torch.cat([functional.normalize(part, dim=1) for part in torch.split(x, self.widths, dim=1)], dim=1)
-
-    def in_place(self, x: torch.Tensor) -> torch.Tensor:
-        """The same without a copy of all features."""
-        for rows in torch.split(x, 1024):
-            rows.copy_(self.forward(rows))
-        return x

@@ -97,8 +97,8 @@ class _Result:
     process is encoding. encodes: images encoded here.
     """
 
-    def __init__(self, files: int, dim: int) -> None:
-        self.rows = np.zeros((files, dim), np.float32)
+    def __init__(self, files: int, dim: int, *, half: bool) -> None:
+        self.rows = np.zeros((files, dim), np.float16 if half else np.float32)
         self.places, self.sources, self.claimed, self.encodes = dict[str, int](), list[int](), dict[str, Path](), 0
 
     def add(self, chunk: _Chunk) -> None:
@@ -133,10 +133,10 @@ class Features:
             return BackboneCache(self.cache.folder, self.backbone, variant)
         return self.cache
 
-    def images(self, paths: Sequence[Path]) -> Encoded:
-        """Features in the order of the paths. Raises DataError naming a file that cannot be read."""
+    def images(self, paths: Sequence[Path], *, half: bool = False) -> Encoded:
+        """Features in the order of the paths. half: as float16. Raises DataError naming a file that cannot be read."""
         with self._image_cache.claims() as claims:
-            result = latest = self._encode_unclaimed(paths, claims)
+            result = latest = self._encode_unclaimed(paths, claims, half=half)
             while latest.claimed:
                 claims.wait(latest.claimed)
                 latest = self._encode_unclaimed(list(latest.claimed.values()), claims)
@@ -186,9 +186,9 @@ class Features:
             data = run_to_end(lambda: self.cache.write({"scale": struct.pack("<d", self.backbone.scale)}))["scale"]
         return float(struct.unpack("<d", data)[0])
 
-    def _encode_unclaimed(self, paths: Sequence[Path], claims: EncodingClaims) -> _Result:
+    def _encode_unclaimed(self, paths: Sequence[Path], claims: EncodingClaims, *, half: bool = False) -> _Result:
         """Encode the images that no other process is encoding. Holds no claims when it returns."""
-        result = _Result(len(paths), self.backbone.dim)
+        result = _Result(len(paths), self.backbone.dim, half=half)
         with closing(self._encoded_chunks(paths, len(paths), claims)) as chunks:
             for chunk, fresh in chunks:
                 result.add(chunk)

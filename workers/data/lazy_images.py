@@ -14,6 +14,7 @@ import torch
 from quorate.schemas.errors import DataError
 from quorate.workers.data.backbone_input import read_input
 from quorate.workers.data.features import counted, fastest_reader, or_error
+from quorate.workers.data.half_features import HalfFeatures, in_chunks
 from quorate.workers.data.prefetch import decoder_count, decoders, prefetch
 from quorate.workers.device import CPU
 from quorate.workers.models._base import Backbone
@@ -83,8 +84,8 @@ def pixel_stream(paths: Iterable[Path], backbone: Backbone, together: int) -> Ge
 
 
 def select(x: torch.Tensor, chosen: torch.Tensor) -> torch.Tensor:
-    """Some rows of features, or some lazy images, which stay lazy."""
-    return cast(torch.Tensor, x.take(chosen)) if isinstance(x, LazyImages) else x.index_select(0, chosen)
+    """Some rows of features, or some lazy images. Those and HalfFeatures are not copied."""
+    return cast(torch.Tensor, x.take(chosen)) if isinstance(x, LazyImages | HalfFeatures) else x.index_select(0, chosen)
 
 
 def concatenate(parts: Sequence[torch.Tensor]) -> torch.Tensor:
@@ -102,9 +103,9 @@ def images_used(x: torch.Tensor) -> int:
 
 
 def in_batches(x: torch.Tensor) -> Iterator[torch.Tensor]:
-    """All features at once, or lazy images a batch at a time."""
+    """A tensor at once, HalfFeatures in chunks, or lazy images a batch at a time."""
     if not isinstance(x, LazyImages):
-        yield x
+        yield from in_chunks(x) if isinstance(x, HalfFeatures) else [x]
         return
     for start in range(0, len(x), BATCH):
         yield x[torch.arange(start, min(start + BATCH, len(x)))]

@@ -33,6 +33,7 @@ from quorate.workers.data._near_copies import (
     near_copies,
     pixel_points,
 )
+from quorate.workers.data.half_features import Rows, first_parts
 from quorate.workers.data.owners import Owner
 from quorate.workers.data.path_list import PathList
 from quorate.workers.data.thumbnails import _OUTLINE_SIDE, BATCH, Thumbnails
@@ -109,7 +110,7 @@ class CopySearch:
         if len(files) < NEIGHBOURS or not any(len(owner.parts.train) for owner in owners):
             return {}
         turns = list(_labelled(owners))
-        points = feature_points(torch.cat(list(self._embeddings(owners, until))))
+        points = feature_points(*self._embeddings(owners, until))
         found = _nearest(points, turns)
         if contents := [content for owner in owners for content in owner.images.contents]:
             with suppress(OutOfTime):  # only a cache without the outlines needs long
@@ -118,14 +119,14 @@ class CopySearch:
         pairs = zip(torch.cat([queries for _, queries in turns]).tolist(), found.tolist(), strict=True)
         return {files[query]: None if copy < 0 else files[copy] for query, copy in pairs}
 
-    def _embeddings(self, owners: Sequence[Owner], until: float) -> Iterator[torch.Tensor]:
+    def _embeddings(self, owners: Sequence[Owner], until: float) -> Iterator[Rows]:
         for batch in _batches(owners):
             _check_time(until)
             self.encodes += self.resources.encode(self.setting, batch)
             for owner in batch:
-                examples, encodes = self.resources.examples(self.setting, owner)
+                features, encodes = self.resources.features_of(self.setting, owner)
                 self.encodes += encodes
-                yield examples.x[:, : self.setting.dim]
+                yield first_parts(features, self.setting.dim)
         _check_time(until)
 
     def _pixel_points(self, contents: Sequence[str], files: Sequence[str], until: float) -> torch.Tensor:

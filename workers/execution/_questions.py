@@ -5,23 +5,28 @@ owner's own, the owner's own with all classes counting the same, or those of the
 """
 
 import math
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
+from functools import partial
 from random import Random
+from typing import TypeVar
 
 from quorate.schemas._paired import Asked, Paired
 from quorate.schemas.messages import _MOST_VISITING, _OWN_MODEL, ClientResult, ClientSlot, Task
 from quorate.workers.execution import _own_models
-from quorate.workers.execution.alone import Alone, compare
+from quorate.workers.execution.alone import Alone, Comparison, compare
 from quorate.workers.execution.blob_client import BlobClient
 from quorate.workers.execution.owner_scores import Evaluation
 from quorate.workers.execution.private_state import PrivateStore
 from quorate.workers.execution.resources import Resources
+from quorate.workers.lasting_threads import side_by_side
 from quorate.workers.linear.own_model import Head, OutOfTime
 from quorate.workers.linear.personal_model import folder_name
 from quorate.workers.method import Examples, Method
 from quorate.workers.setting import Setting
+
+T = TypeVar("T")
 
 
 @dataclass(frozen=True)
@@ -48,10 +53,14 @@ class Questions:
         everyone = self._trained
         sample = self._sample(everyone, most)
         travelling = {slot.client for slot in self._sample(sample, _MOST_VISITING) if not self.resources.site}
-        for slot in everyone if self.setting.experiment.evaluate.personal else sample:
-            self._ask_first(slot, travels=slot.client in travelling)
-        for slot in sample:
-            self._ask_second(slot.client, travels=slot.client in travelling)
+        asked = everyone if self.setting.experiment.evaluate.personal else sample
+        compared = side_by_side(partial(_in_time, self._comparing(slot.client)) for slot in asked)
+        for slot, found in zip(asked, compared, strict=True):
+            self._answer_first(slot, found, travels=slot.client in travelling)
+        clients = [slot.client for slot in sample if self._is_asked_again(slot.client) or slot.client in travelling]
+        fitted = side_by_side(partial(_in_time, partial(self._other_heads, self._alone(name))) for name in clients)
+        for client, heads in zip(clients, fitted, strict=True):
+            self._answer_second(client, heads)
         hosts = [slot.client for slot in sample if self.results[slot.client].baselines]
         if hosts and self._may_share:
             self._receive(hosts[0])
@@ -67,14 +76,14 @@ class Questions:
                     heads = [alone.fit(turn, balanced=balanced).head for balanced in (False, True)]
                     self._update(slot.client, own_model=_own_models.send(heads, target, self.blobs))
 
-    def _ask_first(self, slot: ClientSlot, *, travels: bool) -> None:
+    def _comparing(self, client: str) -> Callable[[], Comparison]:
+        found, features, cached = self.clients[client], self._features(client), self.method.traits.cached
+        return partial(compare, found, features, self.setting, cached=cached, until=self._until)
+
+    def _answer_first(self, slot: ClientSlot, found: Comparison | None, *, travels: bool) -> None:
         """The question that `evaluate.score` names, with the baselines and the personal model."""
-        client, cached = slot.client, self.method.traits.cached
-        try:
-            found = compare(
-                self.clients[client], self._features(client), self.setting, cached=cached, until=self._until
-            )
-        except OutOfTime:
+        client = slot.client
+        if found is None:
             self._note(client, "alone_overdue")
             return
         apart = slot.model_copy(update={"client": folder_name(client, self.task.base)})
@@ -84,20 +93,21 @@ class Questions:
         if travels and found.heads:
             self.visitors[client] = [found.heads]
 
-    def _ask_second(self, client: str, *, travels: bool) -> None:
-        """The other one of the first two questions. A balanced accuracy is a score per class."""
-        balanced, alone = not self._is_balanced, self._alone(client)
-        is_asked = self.results[client].baselines and self.setting.experiment.evaluate.per_class
-        if not (is_asked or travels):
-            return
-        try:
-            heads = [alone.fit(turn, balanced=balanced).head for turn in alone.joint.tests]
-        except OutOfTime:
+    def _is_asked_again(self, client: str) -> bool:
+        """Whether it answers the other one of the first two questions. A balanced accuracy is a score per class."""
+        return bool(self.results[client].baselines and self.setting.experiment.evaluate.per_class)
+
+    def _other_heads(self, alone: Alone) -> list[Head]:
+        return [alone.fit(turn, balanced=not self._is_balanced).head for turn in alone.joint.tests]
+
+    def _answer_second(self, client: str, heads: list[Head] | None) -> None:
+        if heads is None:
             self._note(client, "alone_overdue")
             self.visitors.pop(client, None)  # one of its two models would be a weak baseline
             return
-        if is_asked:
-            self._answer(client, alone.answer(heads, balanced=balanced))
+        balanced = not self._is_balanced
+        if self._is_asked_again(client):
+            self._answer(client, self._alone(client).answer(heads, balanced=balanced))
         if client in self.visitors:
             self.visitors[client].insert(int(balanced), heads)
 
@@ -123,7 +133,7 @@ class Questions:
         return Alone(self.clients[client], self._features(client), self.setting, self._until)
 
     def _features(self, client: str) -> Examples:
-        return self.resources.examples(self.setting, self.clients[client].owner)[0]
+        return self.resources.examples_in_chunks(self.setting, self.clients[client].owner)[0]
 
     def _sample(self, slots: Sequence[ClientSlot], most: int) -> Sequence[ClientSlot]:
         return slots if len(slots) <= most else Random(self.task.seed).sample(slots, most)
@@ -159,3 +169,10 @@ class Questions:
     @property
     def _until(self) -> float:
         return math.inf if self.blobs.files else self.blobs.retry_until  # a run in one process has a virtual clock
+
+
+def _in_time(fit: Callable[[], T]) -> T | None:
+    try:
+        return fit()
+    except OutOfTime:
+        return None

@@ -40,8 +40,9 @@ class Alone:
         train, val = select(self.features, turn.parts.train), select(self.features, turn.parts.val)
         zero_shot = _scores(self.setting.scale * self.setting.texts.cpu().T, train.y).T
         if len(train):
-            return fit_alone(train, val, zero_shot, balanced=balanced, until=self.until)
-        width, length = self.features.x.shape[1], self.features.x[0].norm() if self.setting.statistics else 1.0
+            sample = self.setting.experiment.evaluate.tuning_images
+            return fit_alone(train, val, zero_shot, balanced=balanced, until=self.until, sample=sample)
+        width, length = self.features.x.shape[1], self.features.x[:1].norm() if self.setting.statistics else 1.0
         prior = Head(functional.pad(length * zero_shot, (0, width - self.setting.dim)), torch.zeros(len(zero_shot)))
         head = fit_alone(val, train, zero_shot, balanced=balanced, until=self.until).head if len(val) else prior
         return OwnModel(head, prior(val.x))

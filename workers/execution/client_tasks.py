@@ -19,6 +19,8 @@ from quorate.schemas.disclosure import DOUBT
 from quorate.schemas.errors import BlobCorrupt, BlobMissing, CodecError, ConfigError, DataError, Refused
 from quorate.schemas.messages import _EARLIER, ClientResult, ClientSlot, Task
 from quorate.schemas.privacy import Enrolment
+from quorate.workers.data.half_features import dense
+from quorate.workers.data.images import Indices
 from quorate.workers.data.lazy_images import images_used
 from quorate.workers.data.owners import Owner, Owners
 from quorate.workers.data.train_test_split import Parts
@@ -190,13 +192,17 @@ class ClientTask:
         groups = training_groups(self.setting.experiment, owners[0])
         client = Client(
             name=slot.client, base=self.task.base, setting=self.setting, incoming=self.incoming,
-            train=concatenate([select(examples, parts.train) for parts, examples, _ in owned]).to(self.device),
-            val=concatenate([select(examples, parts.val) for parts, examples, _ in owned]).to(self.device),
+            train=concatenate([self._selected(examples, parts.train) for parts, examples, _ in owned]),
+            val=concatenate([self._selected(examples, parts.val) for parts, examples, _ in owned]),
             private=on_device(of_method(private), self.device), group=self.task.group,
             groups=None if groups is None else groups.to(self.device),
             folds=fold_numbers(owners[0].parts).to(self.device) if owners[0].parts.folds else None,
         )  # fmt: skip
         return Ready(slot, client, private, metrics, sum(encodes for *_, encodes in owned))
+
+    def _selected(self, examples: Examples, part: Indices) -> Examples:
+        chosen = select(examples, part).to(self.device)
+        return chosen if self.method.traits.chunked else Examples(dense(chosen.x), chosen.y)
 
     def _parts_in_training(self, owner: Owner) -> Parts:
         """Without the validation images that certify an error rate."""
@@ -206,7 +212,7 @@ class ClientTask:
     def _examples(self, owner: Owner) -> tuple[Examples, int]:
         """The owner's examples in the form that the method needs, and how many images had to be encoded for them."""
         if self.method.traits.cached:
-            return self.resources.examples(self.setting, owner)
+            return self.resources.examples_in_chunks(self.setting, owner)
         return self.resources.image_examples(self.setting, owner), 0
 
     def _owner(self, slot: ClientSlot) -> Owner:
@@ -280,7 +286,7 @@ class ClientTask:
         encodes += images_used(examples.x)
         before = None
         if self._measures_zero_shot:
-            features, more = self.resources.examples(self.setting, owner)
+            features, more = self.resources.examples_in_chunks(self.setting, owner)
             encodes += more
             zero_shot = OnEmbedding(Cosine(self.setting.texts, self.setting.scale), self.setting.dim)
             before = scorer.logits(zero_shot, features, tested)

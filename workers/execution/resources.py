@@ -26,8 +26,9 @@ from quorate.schemas.names import reading
 from quorate.schemas.splits import SplitChanges, SplitRecord
 from quorate.schemas.validation_errors import error_text
 from quorate.workers.data import lazy_images
-from quorate.workers.data._statistics import UnitParts, image_features
+from quorate.workers.data._statistics import image_features
 from quorate.workers.data.features import Encoded, Features
+from quorate.workers.data.half_features import CHUNK, HalfFeatures, dense
 from quorate.workers.data.image_contents import ImageTracker
 from quorate.workers.data.image_list_cache import FileId
 from quorate.workers.data.images import Images, Indices
@@ -221,8 +222,14 @@ class Resources:
 
         Raises DataError, StoreError.
         """
-        features, encodes = self._features_of(setting, owner)
-        return Examples(features, self._labels_of(setting, owner)), encodes
+        features, encodes = self.features_of(setting, owner)
+        return Examples(dense(features), self._labels_of(setting, owner)), encodes
+
+    def examples_in_chunks(self, setting: Setting, owner: Owner) -> tuple[Examples, int]:
+        """As `examples`, but an owner with more than a chunk of images has HalfFeatures in place of a tensor."""
+        features, encodes = self.features_of(setting, owner)
+        x = cast(torch.Tensor, features) if len(features) > CHUNK else dense(features)
+        return Examples(x, self._labels_of(setting, owner)), encodes
 
     def image_examples(self, setting: Setting, owner: Owner) -> Examples:
         """All images of an owner as pixels, for a method that is not `cached`. Raises DataError."""
@@ -238,7 +245,8 @@ class Resources:
         if setting.experiment.public is None:
             return (), torch.zeros(0, setting.dim), 0
         owner = self.public_owner(setting, run)
-        return tuple(owner.images.paths), *self._features_of(setting, owner)
+        features, encodes = self.features_of(setting, owner)
+        return tuple(owner.images.paths), dense(features), encodes
 
     def public_owner(self, setting: Setting, run: str) -> Owner:
         """The public images of an experiment that has some. Raises DataError, PluginError."""
@@ -262,21 +270,21 @@ class Resources:
             self._labels[owner] = (key, labels)
         return labels
 
-    def _features_of(self, setting: Setting, owner: Owner) -> tuple[torch.Tensor, int]:
-        encoded = self._encoded.setdefault(owner, {})
-        if _kind(setting) in encoded:
-            return encoded[_kind(setting)], 0
-        new = self._encode(setting, owner.images.paths)
-        encoded[_kind(setting)] = new.features
-        return new.features, new.encodes
+    def features_of(self, setting: Setting, owner: Owner) -> tuple[HalfFeatures, int]:
+        """The features in the form that the run's method takes, and how many had to be encoded."""
+        encoded, encodes = self._encoded.setdefault(owner, {}), 0
+        if _kind(setting) not in encoded:
+            new = self._encode(setting, owner.images.paths)
+            encoded[_kind(setting)], encodes = new.features, new.encodes
+        stored, unit_parts = encoded[_kind(setting)], (setting.dim, *setting.statistics) if setting.statistics else ()
+        return HalfFeatures(stored, torch.arange(len(stored)), unit_parts), encodes
 
     def _encode(self, setting: Setting, paths: Sequence[Path]) -> Encoded:
-        """The features in the form that the run's method takes. All methods share one cache."""
+        """Raw features in float16, with the statistics if the run's method takes them. All methods share one cache."""
         model = setting.experiment.model
-        new = image_features(self.features(model.backbone), with_statistics=model.inner_blocks).images(paths)
-        if setting.statistics:
-            return replace(new, features=UnitParts((setting.dim, *setting.statistics)).in_place(new.features))
-        return replace(new, features=new.features[:, : setting.dim].contiguous())
+        features = image_features(self.features(model.backbone), with_statistics=model.inner_blocks)
+        new = features.images(paths, half=True)
+        return new if setting.statistics else replace(new, features=new.features[:, : setting.dim].contiguous())
 
 
 def select(examples: Examples, indices: Indices) -> Examples:

@@ -4,9 +4,11 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 
+import torch
 from torch import nn
 
 from quorate.workers.data.images import Indices
+from quorate.workers.data.lazy_images import in_batches
 from quorate.workers.data.owners import Owner
 from quorate.workers.execution._pairing import units_in
 from quorate.workers.execution.owner_scores import Scored, Turn, joined
@@ -42,7 +44,8 @@ class Scorer:
     @one_thread()
     def scored(self, model: nn.Module, owner: Owner, examples: Examples, part: Indices) -> Scored:
         """As `logits`, with the units of the images and their distances from the training images."""
-        distances = self._distance(select(examples, part).x) if self._distance else None
+        distance, chunks = self._distance, in_batches(select(examples, part).x)
+        distances = torch.cat(list(map(distance, chunks))) if distance else None
         return replace(self.logits(model, examples, part), units=units_in(owner, part), _distances=distances)
 
     def tested(self, owner: Owner, examples: Examples) -> Scored:

@@ -13,14 +13,18 @@ With cross-validation, all models of `folds` share Z^T Z. An image that a model 
 its targets only follow that model's logits, and its label has no effect. The same holds for a label that is unknown.
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
-from functools import reduce
+from functools import partial
 from itertools import product
+from typing import TypeVar
 
 import torch
 from torch.nn import functional
 
+from quorate.workers.data.half_features import CHUNK, dense, first_parts
+from quorate.workers.data.lazy_images import select
+from quorate.workers.lasting_threads import side_by_side
 from quorate.workers.linear import losses
 from quorate.workers.linear.folds import learns, votes
 from quorate.workers.method import Examples
@@ -36,15 +40,14 @@ RELAXATION = 1.6
 BIAS_PENALTY = 0.1
 """On the logits of the average image. It keeps a class without training images possible."""
 
-CHUNK = 4096
-"""Images that a client works on at a time, which bounds its working copies."""
-
 MIN_VARIANCE = 1e-4
 ROUNDING = 1.2e-7
 """How far float32 can move an eigenvalue of Z^T Z, per image. With a smaller penalty the steps could diverge."""
 
 VARIANCE_FLOOR = 0.1
 """What is added to the variance of a number before it is standardised, as a share of the mean variance."""
+
+T = TypeVar("T")
 
 Parts = Sequence[torch.Tensor]
 """One tensor for each part of the feature."""
@@ -162,12 +165,20 @@ class Solver:
         names, (classes, count, _) = self.names(TARGETS), heads[0].shape
         old = [kept[name] if kept else heads[0].new_zeros(len(examples), count, classes) for name in names]
         new, changes = [t.clone() for t in old], [torch.zeros_like(head, dtype=torch.float64) for head in heads]
-        for (rows, y), some in zip(chunks(examples, self.widths), torch.split(places, CHUNK), strict=True):
-            before, logits = torch.stack([t[some] for t in old]), _logits(rows, heads)
-            after = self._step(before if kept else logits, logits, y, weights, None if folds is None else folds[some])
-            for part, z in enumerate(rows):
-                changes[part] += torch.einsum("nck,nd->kcd", after[part].double() - before[part].double(), z.double())
-                new[part].index_copy_(0, some, after[part])
+
+        def of_chunk(images: Examples, some: torch.Tensor) -> Parts:
+            rows, before = _rows(images.x, self.widths), torch.stack([t[some] for t in old])
+            logits, own_folds = _logits(rows, heads), None if folds is None else folds[some]
+            after = self._step(before if kept else logits, logits, images.y, weights, own_folds)
+            for targets, own in zip(new, after, strict=True):
+                targets.index_copy_(0, some, own)
+            steps = (one.double() - other.double() for one, other in zip(after, before, strict=True))
+            return [torch.einsum("nck,nd->kcd", step, z.double()) for step, z in zip(steps, rows, strict=True)]
+
+        pairs = zip(_split(examples), torch.split(places, CHUNK), strict=True)
+        for of_parts in _computed((partial(of_chunk, *pair) for pair in pairs), weights.device):
+            for change, more in zip(changes, of_parts, strict=True):
+                change.add_(more)
         sent = dict(zip(self.names(PRODUCTS), (change.float().contiguous() for change in changes), strict=True))
         return sent, dict(zip(names, new, strict=True))
 
@@ -186,15 +197,15 @@ class Solver:
 
     def fit(self, grams: Parts, sums: Tensors, start: Parts, step: float = 1.0) -> Parts:
         """The candidates that fit the targets best. grams: Z^T Z of each part. start: as for `first_heads`."""
-        heads = []
-        for part, name in enumerate(self.names(PRODUCTS)):
-            known = self.regressions.get(name)
-            if not (known and known.step == step and known.gram.equal(grams[part]) and known.start.equal(start[part])):
-                known = Regression(grams[part], start[part], self.penalties, standardised=part > 0, step=step)
-                self.regressions[name] = known
-            products = sums[name].reshape(-1, len(self.grid), len(grams[part]))
-            heads.append(known.heads(products, self.priors).float().reshape(sums[name].shape))
-        return heads
+        pairs = enumerate(self.names(PRODUCTS))
+        return list(side_by_side(partial(self._fit, i, grams[i], sums[name], start[i], step) for i, name in pairs))
+
+    def _fit(self, part: int, gram: torch.Tensor, sums: torch.Tensor, start: torch.Tensor, step: float) -> torch.Tensor:
+        name = self.names(PRODUCTS)[part]
+        known = self.regressions.get(name)
+        if not (known and known.step == step and known.gram.equal(gram) and known.start.equal(start)):
+            known = self.regressions[name] = Regression(gram, start, self.penalties, standardised=part > 0, step=step)
+        return known.heads(sums.reshape(-1, len(self.grid), len(gram)), self.priors).float().reshape(sums.shape)
 
     def _step(
         self, targets: torch.Tensor, logits: torch.Tensor, y: torch.Tensor, weights: torch.Tensor,
@@ -234,20 +245,38 @@ def turned(before: Parts, after: Parts, grams: Parts, *, are_labels: bool = Fals
 
 def chunks(examples: Examples, widths: Sequence[int]) -> Iterator[tuple[Parts, torch.Tensor]]:
     """The rows z of each part, and the labels, of CHUNK images at a time."""
-    for x, y in zip(torch.split(examples.x, CHUNK), torch.split(examples.y, CHUNK), strict=True):
-        parts = torch.split(x[:, : sum(widths)], list(widths), dim=1)
-        yield [functional.pad(functional.normalize(part, dim=1), (0, 1), value=1.0) for part in parts], y
+    return ((_rows(images.x, widths), images.y) for images in _split(examples))
 
 
 def second_moments(examples: Examples, widths: Sequence[int]) -> Parts:
     """The upper triangle of each part's Z^T Z."""
-    triangles = []
-    for x in torch.split(examples.x, list(widths), dim=1):
-        precise = (rows[0].double() for rows, _ in chunks(Examples(x, examples.y), x.shape[1:]))
-        gram = reduce(torch.add, (rows.T @ rows for rows in precise))
-        i, j = torch.triu_indices(len(gram), len(gram))
-        triangles.append(gram[i, j].float())
-    return triangles
+    grams = [examples.y.new_zeros(width + 1, width + 1, dtype=torch.float64) for width in widths]
+    for rows, _ in chunks(examples, widths):
+        for gram, more in zip(grams, _computed((partial(_gram, z) for z in rows), examples.y.device), strict=True):
+            gram.add_(more)
+    return [gram[tuple(torch.triu_indices(len(gram), len(gram)))].float() for gram in grams]
+
+
+def _gram(z: torch.Tensor) -> torch.Tensor:
+    precise = z.double()
+    return precise.T @ precise
+
+
+def _computed(jobs: Iterable[Callable[[], T]], device: torch.device) -> Iterator[T]:
+    """The results of the jobs. A GPU gains nothing from several threads."""
+    return side_by_side(jobs) if device.type == "cpu" else (job() for job in jobs)
+
+
+def _split(examples: Examples) -> Iterator[Examples]:
+    """CHUNK images at a time. HalfFeatures stay that."""
+    for start in range(0, max(1, len(examples)), CHUNK):
+        x, some = examples.x, slice(start, start + CHUNK)
+        yield Examples(x[some] if torch.is_tensor(x) else select(x, torch.arange(len(x))[some]), examples.y[some])
+
+
+def _rows(x: torch.Tensor, widths: Sequence[int]) -> Parts:
+    parts = torch.split(dense(first_parts(x, sum(widths))), list(widths), dim=1)
+    return [functional.pad(functional.normalize(part, dim=1), (0, 1), value=1.0) for part in parts]
 
 
 def _logits(rows: Parts, heads: Parts) -> torch.Tensor:

@@ -4,6 +4,7 @@ from collections.abc import Sequence
 
 import torch
 
+from quorate.workers.data.lazy_images import select
 from quorate.workers.linear import admm, losses, sketch
 from quorate.workers.linear.folds import OUTSIDE_THE_OUTLINE
 from quorate.workers.linear.model_tensors import ModelTensors
@@ -25,7 +26,7 @@ def of_images(examples: Examples, model: ModelTensors, folds: torch.Tensor | Non
     if folds is None or model.has_several_labels:
         return moments
     is_outlined = ~torch.isin(folds, folds.new_tensor(OUTSIDE_THE_OUTLINE))
-    outlined = Examples(examples.x[is_outlined], examples.y[is_outlined])
+    outlined = Examples(select(examples.x, is_outlined.nonzero()[:, 0]), examples.y[is_outlined])
     return moments | _by_part(SKETCH, sketch.sketches(outlined, model.widths))
 
 

@@ -5,13 +5,19 @@ Everything here is on the CPU and needs no random numbers. Scores are logits, or
 
 import math
 import time
+from collections.abc import Callable
 from dataclasses import dataclass
+from functools import partial
 from itertools import product
 
 import torch
 from torch.nn import functional
 
 from quorate.schemas.objective import PRESENT, UNKNOWN
+from quorate.workers.data._near_copies import evenly
+from quorate.workers.data.half_features import dense, first_parts, in_chunks
+from quorate.workers.data.lazy_images import select
+from quorate.workers.linear.inputs import BIAS_INPUT, Inputs, Orthogonal, Standardised, axes_of_few, standardising
 from quorate.workers.method import Examples
 from quorate.workers.rare_classes import balanced_weights
 
@@ -23,23 +29,23 @@ An owner without validation images takes the first. The last is next to zero-sho
 _INNER_CANDIDATES = tuple(product((0.003, 0.0003, 0.03, 0.3), (1.0, 0.0)))
 """More candidates for features with statistics of inner blocks. The others then take only the embedding."""
 
-_VARIANCE_FLOOR = 0.1
-"""What is added to the variance of a statistic before it is standardised, as a share of the mean variance."""
+_FEW = 1024
+"""Up to so many images, features with statistics are solved along their own principal axes, which is faster."""
 
-_MOST_AXES = 1024
-"""Principal axes of features with statistics come from at most so many images, which bounds the time to find them."""
+_FINALISTS = 2
+"""Of each kind, so many candidates go on from the sample to all images."""
 
 NEGLIGIBLE = 0.02
 """A candidate with a smaller share is not fitted again."""
-
-BIAS_INPUT = 1.0
-"""The constant feature whose weight is the bias. Its penalty keeps the scores of absent classes finite."""
 
 STEPS, TOLERANCE = 40, 1e-3
 """The solver stops after so many steps, or when a step lowers the loss by less than this share of the penalty."""
 
 LONGEST_STEP = 4.0
 """The most that a score may change in one step. Where the loss is flat, Newton's step is far too long."""
+
+Solve = Callable[..., torch.Tensor]
+"""`_solve` with the labels and the weights of some images."""
 
 
 class OutOfTime(Exception):
@@ -55,7 +61,12 @@ class Head:
 
     def __call__(self, x: torch.Tensor) -> torch.Tensor:
         """Raw features (N, D) -> scores (..., N, K)."""
-        return functional.normalize(x, dim=1) @ self.weight.mT + self.bias.unsqueeze(-2)
+        if not torch.is_tensor(x):  # HalfFeatures
+            return torch.cat([self(rows) for rows in in_chunks(x)], dim=-2)
+        if self.weight.dim() == 2:
+            return functional.normalize(x, dim=1) @ self.weight.mT + self.bias.unsqueeze(-2)
+        scores = Head(self.weight.flatten(0, 1), self.bias.flatten())(x)  # one product is much faster
+        return scores.view(len(x), *self.bias.shape).transpose(0, 1)
 
 
 @dataclass(frozen=True)
@@ -67,24 +78,31 @@ class OwnModel:
 
 
 def fit_alone(
-    train: Examples, val: Examples, zero_shot: torch.Tensor, *, balanced: bool = False, until: float = math.inf
-) -> OwnModel:
+    train: Examples, val: Examples, zero_shot: torch.Tensor, *, balanced: bool = False, until: float = math.inf,
+    sample: int | None = None,
+) -> OwnModel:  # fmt: skip
     """Weigh the candidates on the validation images, fit them again with these images, and average them.
 
     zero_shot: the weight (K, D) of the zero-shot head. balanced: all classes count the same.
+    sample: with more than twice so many training images, only the best candidates on so many are weighed.
     Features that are longer than D have statistics of inner blocks, as methods with that trait get them.
     Raises OutOfTime when `time.monotonic` passes `until`.
     """
-    has_statistics = train.x.shape[1] > zero_shot.shape[1]
-    fit = _fit_both_kinds if has_statistics else _fit
-    candidates = _candidates_of_both_kinds() if has_statistics else torch.tensor(CANDIDATES)
-    scores = (
-        fit([train], zero_shot, candidates, balanced, until)(val.x) if len(val) else torch.zeros(1, 0, len(zero_shot))
-    )
+    fit = partial(_fit_both_kinds, zero_shot=zero_shot, balanced=balanced, until=until)
+    candidates = _candidates(has_statistics=train.x.shape[1] > zero_shot.shape[1])
+    if not len(val):
+        heads = fit([train], candidates[:1])
+        return OwnModel(Head(heads.weight[0], heads.bias[0]), torch.zeros(0, len(zero_shot)))
+    if sample and len(train) > 2 * sample:
+        few = _sample(val, 4 * sample)
+        losses = brier(fit([_sample(train, sample)], candidates)(few.x), few.y, balanced)
+        candidates = candidates[_finalists(candidates, losses)]
+    first = fit([train], candidates)
+    scores = first(val.x)
     shares = merit(brier(scores, val.y, balanced))
     kept = (shares > NEGLIGIBLE).nonzero()[:, 0]
     shares = shares[kept] / shares[kept].sum()
-    heads = fit([train, val], zero_shot, candidates[kept], balanced, until)
+    heads = fit([train, val], candidates[kept], start=Head(first.weight[kept], first.bias[kept]))
     weight, bias, validation = (torch.tensordot(shares, t, dims=1) for t in (heads.weight, heads.bias, scores[kept]))
     return OwnModel(Head(weight, bias), validation)
 
@@ -122,115 +140,127 @@ def _probabilities(scores: torch.Tensor, y: torch.Tensor) -> torch.Tensor:
     return scores.softmax(dim=-1) if y.dim() == 1 else scores.sigmoid()
 
 
-def _fit(
-    parts: list[Examples], zero_shot: torch.Tensor, candidates: torch.Tensor, balanced: bool, until: float
-) -> Head:
-    """A head for each candidate, solved along the principal axes of the images: few images have few of them."""
-    x, y = functional.normalize(torch.cat([part.x for part in parts]), dim=1), torch.cat([part.y for part in parts])
-    centre, scores = x.mean(dim=0), x @ zero_shot.T
-    x -= centre  # each step replaces x, so that memory holds at most two copies of it
-    axes = _principal_axes(x) / x.square().sum(dim=1).mean().sqrt().clamp(min=0.01)
-    x = x @ axes.T
-    x = functional.pad(x, (0, 1), value=BIAS_INPUT)
-    penalty, prior = candidates.T[:, :, None, None]
-    solved = _solve(x, prior * scores, y, image_weights(y, balanced)[:, None], penalty, until=until)
-    learned = solved[:, :-1].mT @ axes
-    return Head(prior * zero_shot + learned, BIAS_INPUT * solved[:, -1] - learned @ centre)
-
-
-def _candidates_of_both_kinds() -> torch.Tensor:
+def _candidates(*, has_statistics: bool) -> torch.Tensor:
     """Rows of a penalty, a prior, and 1 if the candidate takes the statistics. These come first."""
-    return torch.tensor([*((*inner, 1.0) for inner in _INNER_CANDIDATES), *((*other, 0.0) for other in CANDIDATES)])
+    inner = [(*candidate, 1.0) for candidate in _INNER_CANDIDATES if has_statistics]
+    return torch.tensor([*inner, *((*other, 0.0) for other in CANDIDATES)])
+
+
+def _sample(examples: Examples, most: int) -> Examples:
+    chosen = evenly(len(examples), most)
+    return Examples(select(examples.x, chosen), examples.y[chosen])
+
+
+def _finalists(candidates: torch.Tensor, losses: torch.Tensor) -> list[int]:
+    """The places of the best candidates of each kind, with different penalties. More images may favour another one."""
+    best = dict[tuple[float, float], int]()
+    for place in losses.argsort(stable=True).tolist():
+        penalty, _, kind = candidates[place].tolist()
+        if sum(other == kind for _, other in best) < _FINALISTS:
+            best.setdefault((penalty, kind), place)
+    return sorted(best.values())
 
 
 def _fit_both_kinds(
-    parts: list[Examples], zero_shot: torch.Tensor, candidates: torch.Tensor, balanced: bool, until: float
-) -> Head:
-    """A head on the whole feature for each of `_candidates_of_both_kinds`."""
-    dim, first = zero_shot.shape[1], parts[0].x[0]
+    parts: list[Examples], candidates: torch.Tensor, *, zero_shot: torch.Tensor, balanced: bool, until: float,
+    start: Head | None = None,
+) -> Head:  # fmt: skip
+    """A head on the whole feature for each of `_candidates`. start: similar heads, which can save steps."""
+    dim, first = zero_shot.shape[1], parts[0].x[:1][0]
 
     def widened(weight: torch.Tensor) -> torch.Tensor:  # all features have one length, and their embeddings length 1
-        return functional.pad(weight * first.norm(), (0, len(first) - dim))
+        return functional.pad(weight * first.norm(), (0, len(first) - dim)) if len(first) > dim else weight
 
+    y = torch.cat([part.y for part in parts])
+    solve = partial(_solve, y=y, weights=image_weights(y, balanced)[:, None], until=until)
     inner, others, heads = candidates[candidates[:, 2] == 1, :2], candidates[candidates[:, 2] == 0, :2], []
-    if len(inner):
-        heads.append(_fit_standardised(parts, widened(zero_shot), inner, balanced, until=until, dim=dim))
+    if len(inner) and len(y) <= _FEW:
+        heads.append(_fit_few(torch.cat([dense(part.x) for part in parts]), widened(zero_shot), inner, solve, dim))
+    elif len(inner):
+        near = start and Head(start.weight[: len(inner)], start.bias[: len(inner)])
+        heads.append(_fit_many([part.x for part in parts], widened(zero_shot), inner, solve, dim=dim, start=near))
     if len(others):
-        found = _fit([Examples(part.x[:, :dim], part.y) for part in parts], zero_shot, others, balanced, until)
+        found = _fit_embedding(torch.cat([dense(first_parts(part.x, dim)) for part in parts]), zero_shot, others, solve)
         heads.append(Head(widened(found.weight), found.bias))
     return Head(torch.cat([head.weight for head in heads]), torch.cat([head.bias for head in heads]))
 
 
-def _fit_standardised(
-    parts: list[Examples], zero_shot: torch.Tensor, candidates: torch.Tensor, balanced: bool, *, until: float, dim: int
-) -> Head:
-    """As `_fit`, with the same variance for each statistic. dim: of the embedding, which is scaled as a whole.
-
-    If the axes come from a sample of the images, what lies outside of them is an input too.
-    """
-    x, y = functional.normalize(torch.cat([part.x for part in parts]), dim=1), torch.cat([part.y for part in parts])
+def _fit_embedding(x: torch.Tensor, zero_shot: torch.Tensor, candidates: torch.Tensor, solve: Solve) -> Head:
+    """A head for each candidate, solved along the principal axes of the images: few images have few of them."""
+    functional.normalize(x, dim=1, out=x)  # in place, so that memory holds at most two copies of it
     centre, scores = x.mean(dim=0), x @ zero_shot.T
     x -= centre
-    scale = _standardising(x.square().mean(dim=0), dim)
-    x *= scale
-    sample = x[:: math.ceil(len(x) / _MOST_AXES)]
-    axes, is_sampled = _axes_of_few(sample), len(sample) < len(x)
-    inputs = x @ axes.T
-    inputs = torch.cat([inputs, x.addmm_(inputs, axes, alpha=-1)], dim=1) if is_sampled else inputs
-    inputs = functional.pad(inputs, (0, 1), value=BIAS_INPUT)
+    axes = _principal_axes(x) / (x.norm() / len(x) ** 0.5).clamp(min=0.01)
     penalty, prior = candidates.T[:, :, None, None]
-    solved = _solve(inputs, prior * scores, y, image_weights(y, balanced)[:, None], penalty, until=until)
-    along, outside = solved[:, : len(axes)].mT, solved[:, len(axes) : -1].mT
-    learned = scale * (outside + (along - outside @ axes.T) @ axes if is_sampled else along @ axes)
-    return Head(prior * zero_shot + learned, BIAS_INPUT * solved[:, -1] - learned @ centre)
+    solved = solve(Orthogonal(x, axes), prior * scores, penalty)
+    return _head(prior * zero_shot, solved[:, :-1].mT @ axes, solved[:, -1], centre)
 
 
-def _standardising(variances: torch.Tensor, dim: int) -> torch.Tensor:
-    """A factor for each number of a feature, after which their variances add up to about 1."""
-    embedding, statistics = variances[:dim], variances[dim:]
-    variances = torch.cat([embedding.mean().expand(dim), statistics + _VARIANCE_FLOOR * statistics.mean()])
-    return (len(variances) * variances).clamp(min=1e-4).rsqrt()
+def _fit_few(x: torch.Tensor, zero_shot: torch.Tensor, candidates: torch.Tensor, solve: Solve, dim: int) -> Head:
+    """As `_fit_embedding`, with the same variance for each statistic. dim: of the embedding."""
+    x = functional.normalize(x, dim=1)
+    centre, scores = x.mean(dim=0), x @ zero_shot.T
+    x -= centre
+    scale = standardising(x.square().mean(dim=0), dim)
+    x *= scale
+    axes, (penalty, prior) = axes_of_few(x), candidates.T[:, :, None, None]
+    solved = solve(Orthogonal(x, axes), prior * scores, penalty)
+    return _head(prior * zero_shot, scale * (solved[:, :-1].mT @ axes), solved[:, -1], centre)
 
 
-def _axes_of_few(x: torch.Tensor) -> torch.Tensor:
-    """The principal axes of fewer images than features: (N, D) -> at most N orthonormal rows."""
-    x = x.double()
-    values, vectors = torch.linalg.eigh(x @ x.T)
-    kept = values > 1e-8
-    axes: torch.Tensor = (vectors[:, kept] / values[kept].sqrt()).T @ x
-    return axes.float()
+def _fit_many(
+    parts: list[torch.Tensor], zero_shot: torch.Tensor, candidates: torch.Tensor, solve: Solve,
+    *, dim: int, start: Head | None,
+) -> Head:  # fmt: skip
+    """The regression of `_fit_few`, for more images than it is worth finding the axes of."""
+    inputs, (penalty, prior) = Standardised(parts, dim), candidates.T[:, :, None, None]
+    scores = torch.cat([Head(zero_shot, torch.zeros(len(zero_shot)))(x) for x in parts])
+    first = None
+    if start:
+        learned = start.weight - prior * zero_shot
+        bias = (start.bias + learned @ inputs.centre) / BIAS_INPUT
+        first = torch.cat([(learned / inputs.scale).mT, bias[:, None]], dim=1)
+    solved = solve(inputs, prior * scores, penalty, start=first)
+    return _head(prior * zero_shot, inputs.scale * solved[:, :-1].mT, solved[:, -1], inputs.centre)
+
+
+def _head(prior: torch.Tensor, learned: torch.Tensor, bias: torch.Tensor, centre: torch.Tensor) -> Head:
+    """The head on unit features, from what was learned on centred ones."""
+    return Head(prior + learned, BIAS_INPUT * bias - learned @ centre)
 
 
 def _principal_axes(x: torch.Tensor) -> torch.Tensor:
     """(N, D) -> orthonormal rows (min(N, D), D)."""
     if len(x) > x.shape[1]:
-        x = x.T @ x
-    axes: torch.Tensor = torch.linalg.svd(x.double().T, full_matrices=False).U.T
-    return axes.float()
+        axes: torch.Tensor = torch.linalg.eigh((x.T @ x).double()).eigenvectors
+    else:
+        axes = torch.linalg.svd(x.double().T, full_matrices=False).U
+    return axes.T.float()
 
 
 def _solve(
-    inputs: torch.Tensor, scores: torch.Tensor, y: torch.Tensor, weights: torch.Tensor, penalty: torch.Tensor,
-    *, until: float,
+    inputs: Inputs, scores: torch.Tensor, penalty: torch.Tensor,
+    *, y: torch.Tensor, weights: torch.Tensor, until: float, start: torch.Tensor | None = None,
 ) -> torch.Tensor:  # fmt: skip
     """The w (C, R, K) that minimises cross-entropy(scores + inputs @ w) + penalty |w|² / 2, for C candidates at once.
 
     Preconditioned conjugate gradients (Polak-Ribière), with one Newton step along each direction.
-    inputs: (N, R), with orthogonal columns. scores: (C, N, K). weights: (N, 1). penalty: (C, 1, 1).
+    scores: (C, N, K). penalty: (C, 1, 1). weights: (N, 1). start: the first w, by default zeros.
     """
-    targets, energy = indicators(y, scores.shape[-1]), inputs.square().sum(dim=0)[:, None]
-    weights = weights * known(y)
-    w = direction = previous = scores.new_zeros(len(scores), inputs.shape[1], scores.shape[-1])
+    targets, weights = indicators(y, scores.shape[-1]), weights * known(y)
+    w = direction = previous = scores.new_zeros(len(scores), 1, 1)
+    if start is not None:
+        w, scores = start, scores + inputs.times(start)
     norm = torch.ones_like(penalty)
     for _ in range(STEPS):
         if time.monotonic() > until:
             raise OutOfTime
         p = _probabilities(scores, y)
-        gradient = inputs.T @ (weights * (p - targets)) + penalty * w
-        scaled = gradient / (energy * (0.1 / scores.shape[-1]) + penalty)
+        gradient = inputs.transposed_times(weights * (p - targets)) + penalty * w
+        scaled = inputs.preconditioned(gradient, 0.1 / scores.shape[-1], penalty)
         momentum = (_dot(scaled, gradient - previous) / norm).clamp(min=0)
         direction, previous, norm = scaled + momentum * direction, gradient, _dot(scaled, gradient) + 1e-20
-        change, slope = inputs @ direction, _dot(direction, gradient)
+        change, slope = inputs.times(direction), _dot(direction, gradient)
         expected = (p * change).sum(dim=-1, keepdim=True) if y.dim() == 1 else p * change
         curvature = _dot(weights * p * change, change - expected).clamp(min=0) + penalty * _dot(direction, direction)
         longest = LONGEST_STEP / change.abs().amax(dim=(1, 2), keepdim=True)

@@ -23,7 +23,7 @@ def columns(width: int) -> list[int]:
 
 def sketches(examples: Examples, widths: Sequence[int]) -> list[torch.Tensor]:
     """These columns for each part: float32 (width + 1, columns)."""
-    sums = [examples.x.new_zeros(width + 1, len(columns(width)), dtype=torch.float64) for width in widths]
+    sums = [examples.y.new_zeros(width + 1, len(columns(width)), dtype=torch.float64) for width in widths]
     for rows, _ in chunks(examples, widths):
         for total, z, width in zip(sums, rows, widths, strict=True):
             total.addmm_(z.double().T, z[:, columns(width)].double())

@@ -21,11 +21,12 @@ from torch.nn import functional
 
 from quorate.schemas.base import Frozen
 from quorate.schemas.messages import ALL
+from quorate.workers.data.half_features import CHUNK, first_parts, in_chunks  # noqa: F401  earlier releases had CHUNK here
+from quorate.workers.data.lazy_images import select
 from quorate.workers.inference._familiar import first_outline, outline
 from quorate.workers.linear import admm, class_means, losses, moments, stand_ins
 from quorate.workers.linear.admm import (  # noqa: F401  earlier releases had them all here
     BIAS_PENALTY,
-    CHUNK,
     MIN_VARIANCE,
     PRODUCTS,
     RELAXATION,
@@ -105,7 +106,7 @@ class Logistic(Method):
     traits = Traits(
         lossy=False, discounted=False, aggregates=False, incremental=True, inner_blocks=True, cross_validates=True,
         once=moments.NAMES,
-        fast_server_lr=3.0, objectives=("single_label", "multi_label"),
+        fast_server_lr=3.0, chunked=True, objectives=("single_label", "multi_label"),
     )  # fmt: skip
     per_unit = "clipped_logistic"
     _has_outline = True
@@ -184,7 +185,7 @@ class Logistic(Method):
         """Move the targets one step, score the candidates, and send how the client's sums have changed."""
         model = ModelTensors(client.incoming)
         weights = model.class_weights
-        places, examples = _recognised(client.private.get(MARKS), client.train)
+        places, examples = _recognised(client.private.get(MARKS), client.train, client.setting.dim)
         private = dict(client.private) or _first_private(client)
         folds = private[FOLD_OF].long() if FOLD_OF in private else None
         sent = {} if client.private else moments.of_images(examples, model, folds)
@@ -303,7 +304,7 @@ def _with_stand_ins(
 
 def _first_private(client: Client) -> Tensors:
     """What a client keeps of its images. At a site that keeps its split, none is in a fold."""
-    marks = {MARKS: _marks(client.train)}
+    marks = {MARKS: _marks(client.train, client.setting.dim)}
     if not ModelTensors(client.incoming).has_folds:
         return marks
     folds = _same_fold(client.train, NO_FOLD) if client.folds is None else client.folds
@@ -325,13 +326,15 @@ def _same_fold(examples: Examples, fold: int) -> torch.Tensor:
     return examples.y.new_full((len(examples),), fold, dtype=torch.int64)
 
 
-def _marks(examples: Examples) -> torch.Tensor:
-    return torch.column_stack([functional.normalize(examples.x[:, :MARK_LENGTH], dim=1), examples.y])
+def _marks(examples: Examples, dim: int) -> torch.Tensor:
+    """dim: of the embedding."""
+    beginnings = torch.cat([x[:, :MARK_LENGTH].clone() for x in in_chunks(first_parts(examples.x, dim))])
+    return torch.column_stack([functional.normalize(beginnings, dim=1), examples.y])
 
 
-def _recognised(marks: torch.Tensor | None, examples: Examples) -> tuple[torch.Tensor, Examples]:
+def _recognised(marks: torch.Tensor | None, examples: Examples, dim: int) -> tuple[torch.Tensor, Examples]:
     """The places of the marks whose images are still there, and these images. Without marks, all images."""
-    present = _marks(examples)
+    present = _marks(examples, dim)
     if marks is None or (marks.shape == present.shape and (marks - present).norm(dim=1).max() <= MARK_TOLERANCE):
         return torch.arange(len(present)).to(present.device), examples
     from scipy.spatial import KDTree  # noqa: PLC0415  (slow to import, and rarely needed)
@@ -341,4 +344,4 @@ def _recognised(marks: torch.Tensor | None, examples: Examples) -> tuple[torch.T
     places = (nearest < len(present)).nonzero()[:, 0]
     if len(places) < len(present):
         log.warning("new images are not trained on until the next run", images=len(present) - len(places))
-    return places, Examples(examples.x[nearest[places]], examples.y[nearest[places]])
+    return places, Examples(select(examples.x, nearest[places]), examples.y[nearest[places]])
