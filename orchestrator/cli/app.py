@@ -13,6 +13,7 @@ import sys
 import click
 
 from quorate import __version__
+from quorate.infra import memory
 from quorate.orchestrator.formatting import print_error
 from quorate.schemas.errors import QuorateError
 
@@ -144,6 +145,12 @@ def program(command: click.Command) -> None:
     except (KeyboardInterrupt, click.Abort):
         print_error("interrupted", name)
         sys.exit(130)
+    except (MemoryError, RuntimeError) as e:
+        lacks_threads = str(e) == "can't start new thread"  # Python does not say which of the two is used up
+        if not (lacks_threads or memory.is_out_of_memory(e)):
+            raise
+        print_error(f"this machine is out of memory{' or threads' if lacks_threads else ''} ({memory.CURE})", name)
+        sys.exit(1)
 
 
 if __name__ == "__main__":

@@ -54,6 +54,7 @@ def raised(error: Exception, cause: Exception) -> Exception:
         RuntimeError("MPS backend out of memory (MPS allocated: 17.00 GB, other allocations: 1.00 GB)"),
         torch.OutOfMemoryError("CUDA out of memory. Tried to allocate 20.00 MiB"),
         MemoryError(),
+        RuntimeError("[enforce fail at alloc_cpu.cpp:127] err == 0. DefaultCPUAllocator: can't allocate memory"),
         OSError(errno.EIO, "Input/output error", "/data/secret.png"),
         raised(ConfigError("the weights do not fit"), RuntimeError("CUDA error: unspecified launch failure")),
     ],

@@ -16,6 +16,7 @@ import torch
 from pydantic import ValidationError
 
 from quorate import __version__
+from quorate.infra import memory
 from quorate.schemas.errors import (
     ApprovalPending,
     BlobError,
@@ -49,7 +50,6 @@ _MACHINE_ERRORS = {
     errno.EIO: "its disk cannot be read or written",
     errno.EROFS: "its disk is read-only",
     errno.ESTALE: "its network disk is no longer available",
-    errno.ENOMEM: "it is out of memory",
     errno.EMFILE: "too many files are open",
     errno.ENFILE: "too many files are open",
 }
@@ -104,7 +104,8 @@ def machine_fault(error: Exception) -> WorkerFault | None:
     reason = next(filter(None, map(_machine_problem, _causes(error))), "")
     if not reason and (problem := device.retest()):
         reason = problem.why
-    return WorkerFault(f"the machine {socket.gethostname()} failed: {reason}") if reason else None
+    hint = memory.CURE if reason == memory.OUT_OF_MEMORY else ""
+    return WorkerFault(f"the machine {socket.gethostname()} failed: {reason}", hint=hint) if reason else None
 
 
 def version_mismatch(error: BaseException, sender: str | None) -> ConfigError | None:
@@ -134,8 +135,8 @@ def redact_urls(text: str) -> str:
 
 def _machine_problem(error: BaseException) -> str:
     """What is wrong with this machine according to an error; empty if the error is about something else."""
-    if isinstance(error, MemoryError):
-        return _MACHINE_ERRORS[errno.ENOMEM]
+    if memory.is_out_of_memory(error):
+        return memory.OUT_OF_MEMORY
     if isinstance(error, OSError):
         return _MACHINE_ERRORS.get(error.errno or 0, "")
     message = str(error).partition("\n")[0]

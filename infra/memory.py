@@ -1,0 +1,56 @@
+"""How much memory this process may use, and whether an error says that it has run out."""
+
+import errno
+import os
+import re
+import resource
+from collections.abc import Iterator
+from math import inf
+from pathlib import Path
+
+OUT_OF_MEMORY = "it is out of memory"
+CURE = "stop other programs, or use a machine with more memory"
+
+CGROUPS, PROC = Path("/sys/fs/cgroup"), Path("/proc")
+
+_FAILED_ALLOCATION = re.compile(
+    r"DefaultCPUAllocator: (can't allocate|not enough) memory|std::bad_alloc|Cannot allocate memory"
+)
+"""Torch raises a plain RuntimeError when the memory of a CPU runs out, so only the wording tells."""
+
+
+def is_out_of_memory(error: BaseException) -> bool:
+    """Whether Python, numpy, torch or the operating system could not allocate memory, other than a GPU's."""
+    if isinstance(error, OSError):
+        return error.errno == errno.ENOMEM
+    return isinstance(error, MemoryError) or (
+        isinstance(error, RuntimeError) and bool(_FAILED_ALLOCATION.search(str(error)))
+    )
+
+
+def memory_limit() -> float:
+    """The bytes of memory of this machine, or the lower limit of this process or its container. Without swap."""
+    limits = [resource.getrlimit(kind)[0] for kind in (resource.RLIMIT_DATA, resource.RLIMIT_AS)]
+    physical = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
+    return min((limit for limit in (physical, *limits, *_cgroup_limits()) if limit > 0), default=inf)
+
+
+def swap_bytes() -> float:
+    """The size of the swap space. Without /proc it is infinite, because a Mac adds swap as needed."""
+    found = re.search(r"^SwapTotal:\s*(\d+) kB", _text(PROC / "meminfo"), re.MULTILINE)
+    return 1024 * int(found[1]) if found else inf
+
+
+def _cgroup_limits() -> Iterator[int]:
+    """Those of this process's cgroup and all above it, in version 2 or 1."""
+    for controller, group in re.findall(r"^\d+:(memory)?:/(.*)$", _text(PROC / "self/cgroup"), re.MULTILINE):
+        name = "memory.limit_in_bytes" if controller else "memory.max"
+        texts = (_text(CGROUPS / controller / folder / name) for folder in (Path(group), *Path(group).parents))
+        yield from (int(text) for text in texts if text.isdecimal())
+
+
+def _text(file: Path) -> str:
+    try:
+        return file.read_text(encoding="utf-8", errors="replace").strip()
+    except OSError:
+        return ""
