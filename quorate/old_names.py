@@ -86,6 +86,10 @@ RENAMED = {
     "orchestrator.view": {"ALIKE": "SHOWN_REPEATS", "View": "ProgressDisplay"},
     "orchestrator.vigil": {"ASTRAY": "LOST_AFTER"},
     "quorate.orchestrator.api.discovery.summary": {"MOST_NAMES": "orchestrator.formatting.MOST_NAMES"},
+    "quorate.orchestrator.discovery.show.new_experiment": {
+        "MOST_CLASSES_IN_FOLDS": "orchestrator.experiment.fold_rules.MOST_CLASSES_IN_FOLDS",
+        "MOST_CROSS_VALIDATED": "orchestrator.experiment.fold_rules.MOST_CROSS_VALIDATED",
+    },
     "quorate.orchestrator.engine.registration": {
         "against_all_labels": "compat.functions.against_all_labels",
         "MASKS_NEED_FOLDS": "orchestrator.experiment.fold_rules.MASKS_NEED_FOLDS",

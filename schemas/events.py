@@ -276,6 +276,12 @@ class WarnedEvent(Problem):
     """The user should know of something."""
 
 
+class NotedEvent(Facts):
+    """Something that is no problem: what the run will need, or what it has chosen for `auto`."""
+
+    text: str = ""
+
+
 class AwayEvent(Problem):
     """A store does not answer. The journal does not keep this event."""
 

@@ -22,6 +22,7 @@ from pydantic import (
 )
 
 from quorate.schemas.base import Choice, Frozen, Label, TypedName
+from quorate.schemas.bool_or_auto import BoolOrAuto
 from quorate.schemas.earlier_defaults import Release, as_stored
 from quorate.schemas.names import alike, difference
 from quorate.schemas.objective import StoredObjective
@@ -199,7 +200,8 @@ class Experiment(Frozen):
     model: the frozen CLIP and its texts. method: what the owners train, and how the server merges it.
     use_all_labels: `logistic` learns from all images, and cross-validation tests it (docs/cross-validation.md). With
     privacy per image or group, it also trains on the validation images. Other methods ignore the key, and so do runs
-    with `evaluate.patience` or `evaluate.thresholds: true`, which need validation images.
+    with `evaluate.patience` or `evaluate.thresholds: true`, which need validation images. `auto` is `true`, unless the
+    run finds at its start that there are too many images, classes or owners for folds.
     rounds: when a round closes. selector: whom to ask. aggregator: how many updates become one step.
     codec: how an update is compressed. transforms: steps applied to an update before compression, such as clipping.
     privacy: differential privacy per owner, image or group. secure_aggregation: hides each update from the
@@ -221,7 +223,7 @@ class Experiment(Frozen):
     model: Model = Model()
     start_from: str | None = Field(default=None, exclude_if=lambda start: start is None)
     method: Choice
-    use_all_labels: bool = Field(default=False, exclude_if=operator.not_)
+    use_all_labels: BoolOrAuto = Field(default=False, exclude_if=operator.not_)
     rounds: Rounds = Rounds()
     selector: Choice = Choice(name="uniform")
     aggregator: Choice = Choice(name="mean")
@@ -273,6 +275,11 @@ class Experiment(Frozen):
     def may_end_anywhere(self) -> bool:
         """Whether workers must treat each evaluation as the last one, because the run may stop right after it."""
         return bool(self.evaluate.patience or self.privacy)
+
+    @property
+    def chooses_folds(self) -> bool:
+        """Whether `use_all_labels` is `auto`."""
+        return isinstance(self.use_all_labels, str)
 
     def with_all_labels(self, uses_all: bool) -> Self:
         """The experiment with this value for `use_all_labels`."""
@@ -347,7 +354,11 @@ class Setting(Frozen):
 
     @field_serializer("experiment", mode="wrap")
     def _omit_implied_defaults(self, experiment: Experiment, serialise: SerializerFunctionWrapHandler) -> object:
-        """Workers of release 0.3 do not know `defaults`. No worker needs to know when the run pauses or ends."""
+        """Workers of release 0.3 do not know `defaults`. No worker needs to know when the run pauses or ends.
+
+        `use_all_labels: auto` is `true` for them, until the run decides otherwise.
+        """
+        experiment = experiment.with_all_labels(bool(experiment.use_all_labels))
         rounds = experiment.rounds.model_copy(update={"tolerance": None, "min_updates": 0})
         if experiment.method.name == "logistic":  # releases before 0.16 refuse any other value with it
             rounds = rounds.model_copy(update={"server_lr": 1.0})

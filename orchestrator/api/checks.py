@@ -13,7 +13,7 @@ from quorate.orchestrator.api.findings import Findings
 from quorate.orchestrator.discovery.check.data_warnings import data_warnings
 from quorate.orchestrator.discovery.check.image_shapes import describe_shapes
 from quorate.orchestrator.discovery.check.leak_checks import leak_warnings
-from quorate.orchestrator.experiment import _earlier_classes, preflight, starting_model
+from quorate.orchestrator.experiment import _earlier_classes, capacity, preflight, starting_model
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.experiment.privacy_rules import privacy_warnings
 from quorate.orchestrator.formatting import counted, listed, path_text
@@ -50,15 +50,9 @@ def check_experiment(plan: Plan, environment: Settings, findings: Findings) -> N
     experiment = plan.experiment
     classes = starting_model.classes_of(experiment, ())
     paths: Sequence[Path] = ()
+    owners: Owners | None = None
     if experiment.data is None:
-        sites = ", ".join(experiment.sites or ())
-        findings.add_fact(
-            f"the data are at {sites}: each owner checks them there with `quorate check site.yaml`", is_main=True
-        )
-        for item in disclosures(experiment.model_dump(mode="json")):
-            findings.add_fact(f"leaves each site: {item}")
-        if plan.method.sends:
-            findings.add_fact(f"updates of {experiment.method.name}: {plan.method.sends}")
+        _note_what_sites_send(plan, findings)
     else:
         with findings.step("reading the data") as status:
             images, owners = preflight.read_data(experiment, environment)
@@ -80,11 +74,36 @@ def check_experiment(plan: Plan, environment: Settings, findings: Findings) -> N
     is_loaded = _check_backbone(plan, classes, environment, findings)
     with findings.step("looking at the shapes of the images"):
         _check_shapes(paths, plan.backbone if is_loaded else None, findings)
+    if is_loaded and owners and not findings.problems:
+        _check_size(plan, owners, environment, findings)
     if is_loaded and plan.backbone.is_slow and not findings.problems:
         with findings.step("timing the backbone", LOADING_S):
             features, wider = Features(plan.backbone, environment.cache), experiment.model.inner_blocks
             for fact in encoding_time(image_features(features, with_statistics=wider), paths):
                 findings.add_fact(fact, is_main=True)
+
+
+def _note_what_sites_send(plan: Plan, findings: Findings) -> None:
+    experiment = plan.experiment
+    sites = ", ".join(experiment.sites or ())
+    findings.add_fact(
+        f"the data are at {sites}: each owner checks them there with `quorate check site.yaml`", is_main=True
+    )
+    for item in disclosures(experiment.model_dump(mode="json")):
+        findings.add_fact(f"leaves each site: {item}")
+    if plan.method.sends:
+        findings.add_fact(f"updates of {experiment.method.name}: {plan.method.sends}")
+
+
+def _check_size(plan: Plan, owners: Owners, environment: Settings, findings: Findings) -> None:
+    """Note the memory, the disk space and the traffic of a simulation, and whether they fit."""
+    with findings.step("estimating the size of the run"):
+        fit = capacity.of_simulation(plan, owners, environment)
+        findings.warnings += fit.warnings
+        findings.problems += fit.problems
+        if fit.line:
+            findings.facts.append(fit.line)
+            findings.summary.append(f"{fit.line[0].upper()}{fit.line[1:]}.")
 
 
 def _protection(experiment: Experiment) -> str:

@@ -10,7 +10,7 @@ from typing import TypeVar
 
 from rich.console import Console
 
-from quorate.infra import settings
+from quorate.infra import memory, settings
 from quorate.infra.runtime import Runtime, WorkerFactory, connect
 from quorate.infra.settings import Settings
 from quorate.infra.state import StateStore
@@ -23,7 +23,7 @@ from quorate.orchestrator.api.signals import Interrupts
 from quorate.orchestrator.experiment import preflight
 from quorate.orchestrator.experiment.defaults import with_defaults
 from quorate.orchestrator.experiment.plan import Plan
-from quorate.orchestrator.formatting import print_note
+from quorate.orchestrator.formatting import print_lines, print_note
 from quorate.orchestrator.monitoring import progress_display
 from quorate.orchestrator.monitoring.mlflow import MlflowWriter
 from quorate.orchestrator.monitoring.tensorboard import ScalarWriter
@@ -33,6 +33,7 @@ from quorate.orchestrator.storage.commits import Commits
 from quorate.orchestrator.storage.keys import valid_run_name
 from quorate.orchestrator.storage.migration import as_begun
 from quorate.schemas.errors import BlobCorrupt, BlobError, BlobMissing, ConfigError, StoreError, WorkerFault
+from quorate.schemas.events import NotedEvent
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.report import Report
 from quorate.schemas.run_records import Event
@@ -90,7 +91,7 @@ def launch(
         exporters = list(_exporters(plan, name, environment, Commits(name, runtime.blobs), stack))
         reporter = Reporter(name, plan.versions, callback, interrupts)
         stack.enter_context(encoding_progress.reporting_to(_call_each(display.encoded, reporter.encoded)))
-        observers = [observer(plan)] if observer else []
+        observers: list[Watcher] = [partial(_print_noted, console), *([observer(plan)] if observer else [])]
         watch = _call_each(lambda _: interrupts.check(), display.watch, *exporters, *observers, reporter.watch)
         outcome = runs.execute(
             plan, runtime, name, watch, wait_s=wait_s, patience_s=environment.patience_s, reopen=reopen
@@ -101,6 +102,11 @@ def launch(
 def _console(*, quiet: bool) -> Console:
     alone = threading.current_thread() is threading.main_thread()  # two panels would overwrite each other
     return Console(stderr=True, quiet=quiet, force_jupyter=False, force_terminal=None if alone else False)
+
+
+def _print_noted(console: Console, event: Event) -> None:
+    if event.event == "noted":
+        print_lines(console, NotedEvent.model_validate(event.facts).text, wrap=console.is_terminal)
 
 
 def _connect(environment: Settings, interrupts: Interrupts, *, is_stored: bool) -> Runtime:
@@ -115,7 +121,8 @@ def _check_locally(plan: Plan, name: str, runtime: Runtime, environment: Setting
     if environment.bus.startswith("local:") and run_names.ending(runtime, name) is None:
         last = Commits(name, runtime.blobs).last()
         begun = replace(plan, experiment=as_begun(plan.experiment, last))
-        preflight.check_locally(begun, environment, console, begun=last is not None)
+        for warning in preflight.check_locally(begun, environment, console, begun=last is not None):
+            print_lines(console, f"warning: {warning}", wrap=console.is_terminal)
         if last is not None:
             preflight.check_same_split(begun.experiment, last, runtime.blobs, environment)
 
@@ -195,7 +202,8 @@ def _exporters(plan: Plan, name: str, environment: Settings, commits: Commits, s
 
 @contextmanager
 def _explained(name: str) -> Iterator[None]:
-    """Say how to continue the run after an interrupt, or if a store fails that has not lost data."""
+    """Say how to continue the run after an interrupt, a lack of memory, or a store's failure that has lost no data."""
+    resume = f"the run can go on: quorate run --resume {name}"
     try:
         yield
     except KeyboardInterrupt:
@@ -203,7 +211,12 @@ def _explained(name: str) -> Iterator[None]:
     except (BlobCorrupt, BlobMissing):
         raise
     except (BlobError, StoreError, WorkerFault) as e:
-        raise type(e)(e.message, hint=e.hint or f"the run can go on: quorate run --resume {name}") from None
+        hint = f"{e.hint}; {resume}" if e.hint == memory.CURE else e.hint or resume
+        raise type(e)(e.message, hint=hint) from None
+    except (MemoryError, RuntimeError, OSError) as e:
+        if not memory.is_out_of_memory(e):
+            raise
+        raise WorkerFault("the orchestrator's machine is out of memory", hint=f"{memory.CURE}; {resume}") from None
 
 
 def _local_worker(environment: Settings, interrupts: Interrupts) -> WorkerFactory | None:

@@ -69,6 +69,9 @@ def _notes(experiment: Experiment, no_masks: str, left_out: list[str]) -> Iterat
         model = str(repo).partition("@")[0]
         yield f"backbone {model}: each site downloads it, or needs a copy from `quorate weights`"
     yield f"updates are not masked, because {no_masks}" if no_masks else "updates are masked"
+    is_published = bool(repo) and experiment.method.name == "logistic"
+    if is_published and not experiment.model.inner_blocks:
+        yield "inner blocks are off, because the key holder would not take the updates of so many classes"
     has_line = experiment.method.name in PER_IMAGE and experiment.objective == "single_label"
     cure = "remove the # before `privacy`" if has_line else "see `quorate list privacy`"
     yield f"the sums show whether an image was trained on, and its label; to limit that, {cure}"

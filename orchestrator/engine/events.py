@@ -11,9 +11,12 @@ from quorate.orchestrator.engine.task_state import TaskState
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.experiment.starting_model import split_warnings
 from quorate.orchestrator.privacy.budget import group_epsilon
+from quorate.orchestrator.simulation.simulator import Simulator
 from quorate.orchestrator.storage.journal import Journal
+from quorate.schemas._image_sets import digests
 from quorate.schemas._site_classes import lone_class_warnings
 from quorate.schemas.decisions import Decision, Postponed, read_entry
+from quorate.schemas.experiment import Setting
 from quorate.schemas.messages import Description, Manifest, TaskFailure
 from quorate.schemas.run_records import OpenTask
 from quorate.workers.method import Method
@@ -75,6 +78,30 @@ def _site_classes(descriptions: Iterable[Description]) -> dict[str, dict[str, tu
     """The fact `site_classes`. A simulation has no such fact."""
     classes = {found.site: found.classes for found in descriptions if found.site}
     return {"site_classes": classes} if classes else {}
+
+
+def described_facts(
+    plan: Plan,
+    setting: Setting,
+    descriptions: Collection[Description],
+    missing: Iterable[OpenTask],
+    simulator: Simulator,
+) -> dict[str, Any]:
+    """What the event `described` says. missing: the tasks of the sites that have not answered."""
+    clients = {c: s.model_dump() for d in descriptions for c, s in d.clients.items()}
+    return {
+        "clients": clients,
+        "held_out": sorted({h for d in descriptions for h in d.held_out}),
+        "skipped": {d.site or "pool": d.skipped for d in descriptions if d.skipped},
+        "domains": {c: names for d in descriptions for c, names in d.domains.items()},
+        "classes": setting.classes,
+        "fingerprint": setting.fingerprint,
+        "unknown": simulator.unknown(clients),
+        "missing": sorted(task.site or "pool" for task in missing),
+        **adapters(plan.method, clients),
+        **digests(setting.split),
+        **_site_classes(descriptions),
+    }
 
 
 def _first_warnings(plan: Plan, descriptions: Collection[Description]) -> Iterator[str]:

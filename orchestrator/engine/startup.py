@@ -13,7 +13,8 @@ import torch
 from quorate.infra.clock import VirtualClock
 from quorate.infra.runtime import Runtime
 from quorate.orchestrator.engine.encoding import encode_images, encodes_first
-from quorate.orchestrator.engine.events import _first_warnings, _site_classes, adapters
+from quorate.orchestrator.engine.events import _first_warnings, described_facts
+from quorate.orchestrator.engine.first_estimate import checked_estimate
 from quorate.orchestrator.engine.liveness import LivenessMonitor
 from quorate.orchestrator.engine.registration import (
     CheckedDescriptions,
@@ -31,7 +32,6 @@ from quorate.orchestrator.storage import _lineage
 from quorate.orchestrator.storage.commits import Commits
 from quorate.orchestrator.storage.journal import Journal
 from quorate.orchestrator.storage.lease import Lease
-from quorate.schemas._image_sets import digests
 from quorate.schemas.base import canonical
 from quorate.schemas.errors import BlobCorrupt, BlobExists, BlobMissing, CodecError, ConfigError, RunFailed
 from quorate.schemas.experiment import Setting
@@ -78,21 +78,14 @@ class Startup:
         descriptions = self.describe()
         setting = self.agree(descriptions)
         descriptions = tuple(d.model_copy(update={"split": None}) for d in descriptions)  # the setting has it
-        clients = {c: s.model_dump() for d in descriptions for c, s in d.clients.items()}
-        self.journal.record(
-            "described", self.clock.now(), 0, clients=clients,
-            held_out=sorted({h for d in descriptions for h in d.held_out}),
-            skipped={d.site or "pool": d.skipped for d in descriptions if d.skipped},
-            domains={c: names for d in descriptions for c, names in d.domains.items()},
-            classes=setting.classes, fingerprint=setting.fingerprint, unknown=self.simulator.unknown(clients),
-            missing=sorted(task.site or "pool" for task in self.missing), **adapters(self.plan.method, clients),
-            **digests(setting.split), **_site_classes(descriptions),
-        )  # fmt: skip
+        facts = described_facts(self.plan, setting, descriptions, self.missing, self.simulator)
+        self.journal.record("described", self.clock.now(), 0, **facts)
         for reason in (*label_rules.warnings(setting), *_first_warnings(self.plan, descriptions)):
             self.journal.record("warned", self.clock.now(), 0, reason=reason)
         ref = self.commits.put_setting(canonical(setting))
         state = self.start_from(self.init(ref, descriptions), setting)
         state = self._with_earlier_classes(state, setting, descriptions)
+        self._check_size(state, descriptions)
         if encodes_first(self.plan) and not self.virtual:
             self._encode(ref, descriptions)
         models = {group: self.commits.put_model(0, tensors) for group, tensors in state.tensors.items()}
@@ -117,10 +110,8 @@ class Startup:
         """
         asked = self._ask_for_descriptions()
         found = self._described(asked)
-        with self._failing_the_run():
-            classes = starting_model.classes_of(self.plan.experiment, classes_of(found.fitting))
-        if obstacle := fold_rules.against_folds(self.plan.experiment, found.fitting, found.older, len(classes)):
-            asked = self._ask_without_all_labels(obstacle)
+        if self._gives_up_folds(found):
+            asked = self._ask_without_all_labels()
             found = self._described(asked)
         later = [*self.tasks.open.values(), *self.tasks.expired.values()]
         if encodes_first(self.plan):  # a site encodes before it answers this task; the one in its queue is ignored
@@ -162,10 +153,20 @@ class Startup:
         )
         return asked
 
-    def _ask_without_all_labels(self, obstacle: str) -> list[OpenTask]:
+    def _gives_up_folds(self, found: CheckedDescriptions) -> bool:
+        """Whether the run does without `use_all_labels`. Records why."""
+        experiment, outcome = self.plan.experiment, "all owners keep the split 60/20/20"
+        with self._failing_the_run():
+            classes = len(starting_model.classes_of(experiment, classes_of(found.fitting)))
+        owners = [split for d in found.fitting for split in (d.clients | d.held_out).values()]
+        if reason := fold_rules.against_auto(experiment, owners, classes, self._earlier):
+            self.journal.record("noted", self.clock.now(), 0, text=f"{outcome}: {reason}")
+        elif reason := fold_rules.against_folds(experiment, found.fitting, found.older, classes):
+            self.journal.record("warned", self.clock.now(), 0, reason=f"{outcome}: {reason}")
+        return bool(reason)
+
+    def _ask_without_all_labels(self) -> list[OpenTask]:
         """Begin again with the split that every site knows and allows."""
-        reason = f"all owners keep the split 60/20/20: {obstacle}"
-        self.journal.record("warned", self.clock.now(), 0, reason=reason)
         self.plan = self.tasks.plan = replace(self.plan, experiment=self.plan.experiment.with_all_labels(False))
         self.answers.clear()
         return self._ask_for_descriptions("describe-again")
@@ -282,6 +283,12 @@ class Startup:
         tasks.ask(asked, setting, needs=lambda _: not answered(), has_plenty=lambda: bool(answered()))
         task = answered() or others[0]
         return task, tasks.answers.get(task.task_id)
+
+    def _check_size(self, state: State, descriptions: tuple[Description, ...]) -> None:
+        """Record what the run will need. Raises RunFailed if the key holder does not take its updates."""
+        with self._failing_the_run():
+            if text := checked_estimate(self.plan, state, descriptions, self.runtime.key_holder):
+                self.journal.record("noted", self.clock.now(), 0, text=text)
 
     def _encode(self, setting: BlobRef, descriptions: tuple[Description, ...]) -> None:
         """Let the workers fill their caches. Sites wait only briefly for a pool without workers."""

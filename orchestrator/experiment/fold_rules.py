@@ -1,15 +1,45 @@
-"""When a run with `use_all_labels` must do without folds, or without a site that cannot fill them."""
+"""When folds are worth their cost, and when a run must do without them, or without a site that cannot fill them."""
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 
 from quorate.schemas.experiment import Experiment
-from quorate.schemas.messages import Description
+from quorate.schemas.messages import Description, Split
+from quorate.schemas.splits import EarlierRun
 
 MASKS_NEED_FOLDS = "masks hide the sums of a fold only if all owners add to them"
 WITHOUT_ALL_LABELS = "a new run with use_all_labels: false can take it"
 
 MOST_MASKED_CLASSES = 12
 """With SigLIP the first update then has 58 MB: below the limit of an invited key holder, and 47 s at 10 Mbit/s."""
+
+MOST_CROSS_VALIDATED, MOST_CLASSES_IN_FOLDS = 5000, 20
+"""More images gain little from cross-validation, and with more classes its updates are large."""
+
+MOST_OWNERS_TIMES_CLASSES = 300
+"""With folds and the inner blocks of SigLIP, a round then moves 500 MB."""
+
+
+def too_large_for_folds(*, images: int, classes: int, owners: int, has_inner_blocks: bool) -> str:
+    """Return why folds are not worth their cost; empty if they are. A number that is not known is 0."""
+    if images > MOST_CROSS_VALIDATED:
+        return f"{images:,} images gain little from folds"
+    if classes > MOST_CLASSES_IN_FOLDS:
+        return f"the folds of {classes:,} classes are large"
+    if has_inner_blocks and owners * classes > MOST_OWNERS_TIMES_CLASSES:
+        return f"the folds of {owners:,} owners with {classes} classes are large"
+    return ""
+
+
+def against_auto(experiment: Experiment, owners: Collection[Split], classes: int, earlier: EarlierRun | None) -> str:
+    """Return why `use_all_labels: auto` means false for these owners; empty if it means true, or is not set.
+
+    With privacy there are no folds to save. After a cross-validated run, only folds can test its images again.
+    """
+    if not experiment.chooses_folds or experiment.privacy or (earlier and earlier.has_folds):
+        return ""
+    images, training = sum(split.images for split in owners), sum(split.train > 0 for split in owners)
+    inner = experiment.model.inner_blocks
+    return too_large_for_folds(images=images, classes=classes, owners=training, has_inner_blocks=inner)
 
 
 def against_folds(experiment: Experiment, sites: Iterable[Description], older: Sequence[str], classes: int) -> str:

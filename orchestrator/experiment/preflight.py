@@ -13,7 +13,7 @@ from quorate.infra.blobs import BlobStore
 from quorate.infra.bus import LONGEST_S
 from quorate.infra.file_status import exists
 from quorate.infra.settings import Settings
-from quorate.orchestrator.experiment import loader, starting_model
+from quorate.orchestrator.experiment import capacity, loader, starting_model
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.status_line import LOADING_S, Status
 from quorate.schemas.base import canonical
@@ -86,18 +86,24 @@ def check_extension(known: Experiment, plan: Plan, run: str, version: int) -> No
             raise ConfigError(f"the protection of run {run} rests on rounds.{key}", hint=f"keep it at {was}")
 
 
-def check_locally(plan: Plan, environment: Settings, console: Console, *, begun: bool) -> None:
-    """Check that this machine can do the work, and show on the console what takes long.
+def check_locally(plan: Plan, environment: Settings, console: Console, *, begun: bool) -> list[str]:
+    """Check that this machine can do the work, and show on the console what takes long. Returns warnings.
 
-    begun: the run has a version already, so its classes are agreed on. Raises ConfigError, DataError, PluginError.
+    begun: the run has a version already, so its classes are agreed on, and it is not refused for its size.
+    Raises ConfigError, DataError, PluginError.
     """
     with Status(console, "reading the data"):
         owners = usable_owners(plan.experiment, environment)
     with Status(console, "loading the backbone", LOADING_S):
         if begun:
             backbone_fingerprint(plan.experiment)
-        elif refused := judge_classes(plan, owners.classes, environment).refused:
+            return []
+        if refused := judge_classes(plan, owners.classes, environment).refused:
             raise refused
+        fit = capacity.of_simulation(plan, owners, environment)
+    if fit.problems:
+        raise fit.problems[0]
+    return fit.warnings
 
 
 def check_same_split(experiment: Experiment, last: Commit, blobs: BlobStore, environment: Settings) -> None:

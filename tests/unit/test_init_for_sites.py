@@ -6,9 +6,11 @@ import pytest
 
 from quorate.infra.access.key_folder import KeyFolder
 from quorate.infra.sites.address import FILE, PublicAddress
+from quorate.infra.sites.calls import MAX_BYTES
 from quorate.orchestrator.cli import _init_for_sites
 from quorate.orchestrator.discovery.show.joint_experiment import joint_experiment
 from quorate.orchestrator.experiment.loader import plan, read_experiment
+from quorate.schemas.errors import ConfigError
 from tests.support.site_federation import command
 from tests.support.toys import paint
 
@@ -51,13 +53,33 @@ def test_the_sites_get_the_model_and_the_evaluation_of_a_folder_of_photographs(k
     assert (joint.rounds.in_flight, joint.rounds.quorum, joint.rounds.floor) == (2, 1, 1)
 
 
-@pytest.mark.parametrize(("classes", "uses_all"), [(20, True), (21, False)])
+@pytest.mark.parametrize(("classes", "uses_all"), [(20, "auto"), (21, False)])
 def test_all_labels_are_used_unless_the_sites_have_many_classes(keys, monkeypatch, classes, uses_all):
     names = [f"c{i}" for i in range(classes)]
     monkeypatch.setattr(_init_for_sites, "announced", lambda *_: {"north": names[:15], "south": names[5:]})
     join(keys, "south", "north")
     joint, _ = written()
     assert (joint.use_all_labels, joint.rounds.versions, joint.rounds.tolerance) == (uses_all, 20, 0.05)
+
+
+@pytest.mark.parametrize(
+    ("classes", "has_inner_blocks", "heads"),
+    [(106, True, 43), (107, False, 15), (182, False, 15), (460, False, 5), (2000, False, 1)],
+)
+def test_masked_updates_of_many_classes_fit_the_key_holder(classes, has_inner_blocks, heads):
+    text, joint = joint_experiment("traps", ["north", "south", "west"], None, masks=True, classes=classes)
+    method = plan(joint).method
+    inner = 7 * len(method.params.inner_penalties) if joint.model.inner_blocks else 0
+    assert (joint.model.inner_blocks, len(method.grid) + inner) == (has_inner_blocks, heads)
+    moments = (7 if has_inner_blocks else 1) * 769 * 770 // 2
+    assert joint.secure_aggregation and 12 * (classes * heads * 769 + moments) <= MAX_BYTES  # three words per number
+    assert (f"with {classes:,} classes, masked updates would be too large" in text) != has_inner_blocks
+
+
+def test_without_masks_many_classes_keep_inner_blocks_and_with_them_too_many_are_refused():
+    assert joint_experiment("traps", ["a", "b", "c"], None, masks=False, classes=182)[1].model.inner_blocks
+    with pytest.raises(ConfigError, match=r"with 8,000 classes.*key-holder serve"):
+        joint_experiment("traps", ["a", "b", "c"], None, masks=True, classes=8000)
 
 
 def test_masks_need_three_sites_and_a_key_holder_that_has_joined(keys):

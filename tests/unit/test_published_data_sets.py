@@ -93,6 +93,7 @@ def test_check_says_what_a_whole_data_set_holds(tmp_path: Path, capsys: pytest.C
     assert not ended.value.code
     said = [line for line in capsys.readouterr().out.splitlines() if line.startswith("# ") and "backbone" not in line]
     # 35 images: floor of 21, 7 and 7.
+    assert said.pop().startswith("# needs about ")
     assert said == [
         f"# Result: {EXPERIMENTS / 'pacs.yaml'} is ready.",
         f"# 7 classes: {', '.join(PACS)}",

@@ -1,14 +1,18 @@
 """Proposes the experiment of a coordinator, who sees no images: a YAML text with comments."""
 
 import json
-from collections.abc import Sequence
+import re
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 import yaml
 
 from quorate.infra.formats.yaml_files import Document
 from quorate.orchestrator.discovery.show import new_experiment
-from quorate.orchestrator.experiment.loader import parse_experiment
+from quorate.orchestrator.experiment.capacity import too_large_to_unmask
+from quorate.orchestrator.experiment.estimate import SIGLIP_TOWER, Shapes, Tower
+from quorate.orchestrator.experiment.loader import parse_experiment, plan
+from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.objective import Objective
 from quorate.workers.models._recommended import SIGLIP
@@ -25,6 +29,10 @@ PER_IMAGE = ("logistic", "clipped_logistic")
 """The methods that allow privacy per image."""
 PRIVACY = "\n# privacy: {epsilon: 3, unit: image}  # limits what the sums show of one image, at a cost in accuracy"
 EACH_COUNTS = "\n  min_updates: 1  # wait for a slow site"
+
+TOO_LARGE = "with {} classes, masked updates would be too large for the key holder"
+FEWER_CANDIDATES = ("{priors: [0.5]}", "{priors: [0.5], penalties: [0.03], whitened_penalties: []}")
+"""Parameters of `logistic` with 5 and 1 of its 15 candidates."""
 
 TEXT = """\
 # `quorate check --verbose` shows all other settings with their defaults.
@@ -52,14 +60,37 @@ def joint_experiment(
 ) -> tuple[str, Experiment]:
     """The text and its experiment. backbone: a bundled one or one on the hub; by default that for photographs.
 
-    classes, objective: as the sites have announced them. Raises ConfigError.
+    masks: with an invited key holder. classes, objective: as the sites have announced them. Raises ConfigError.
     """
-    text = TEXT.format(
-        name=json.dumps(name),
-        sites=json.dumps(list(sites)),
-        masks=json.dumps(masks),
-        privacy=PRIVACY if method in PER_IMAGE and objective == "single_label" else "",
-        min_updates="" if method == "logistic" else EACH_COUNTS,
-        **new_experiment.training_texts(method, backbone or SIGLIP, classes, objective=objective),
-    )
-    return text, parse_experiment(Document(yaml.safe_load(text), name), Path())
+    parts = {
+        "name": json.dumps(name),
+        "sites": json.dumps(list(sites)),
+        "masks": json.dumps(masks),
+        "privacy": PRIVACY if method in PER_IMAGE and objective == "single_label" else "",
+        "min_updates": "" if method == "logistic" else EACH_COUNTS,
+        **new_experiment.training_texts(method, backbone or SIGLIP, classes, objective=objective, owners=len(sites)),
+    }
+    for text in _ever_smaller(parts, classes):
+        experiment = parse_experiment(Document(yaml.safe_load(text), name), Path())
+        if not (masks and method == "logistic") or _fits_key_holder(experiment, classes):
+            return text, experiment
+    raise ConfigError(TOO_LARGE.format(f"{classes:,}"), hint="let it serve a port with `quorate key-holder serve`")
+
+
+def _ever_smaller(parts: dict[str, str], classes: int) -> Iterator[str]:
+    """The text as it is, then without inner blocks, and then with fewer and fewer candidates."""
+    yield TEXT.format(**parts)
+    why = TOO_LARGE.format(f"{classes:,}")
+    if parts["inner_blocks"]:
+        parts = parts | {"inner_blocks": f"\n  inner_blocks: false  # {why}"}
+        yield TEXT.format(**parts)
+    for params in FEWER_CANDIDATES:
+        method = f"method:\n  name: logistic\n  # fewer candidates: {why}\n  params: {params}"
+        yield TEXT.format(**parts | {"method": re.sub("(?m)^method: .*", method, parts["method"])})
+
+
+def _fits_key_holder(experiment: Experiment, classes: int) -> bool:
+    """Whether the first update does. Folds do not count, because a run drops those that are too large."""
+    planned = plan(experiment.with_all_labels(False))
+    tower = SIGLIP_TOWER if planned.backbone.is_slow else Tower.of(planned)
+    return not too_large_to_unmask(planned, Shapes.for_classes(planned, classes, tower), "site:")

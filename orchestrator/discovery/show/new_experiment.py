@@ -14,6 +14,7 @@ import yaml
 from quorate.infra import settings
 from quorate.infra.file_status import is_dir, resolve
 from quorate.infra.formats.yaml_files import Document
+from quorate.old_paths import keep_released_names
 from quorate.orchestrator.discovery.check.data_warnings import share_no_class
 from quorate.orchestrator.discovery.check.icons import (
     COLOURS,
@@ -31,6 +32,7 @@ from quorate.orchestrator.discovery.decision import Decision, DoubtfulReading, d
 from quorate.orchestrator.discovery.options import Option
 from quorate.orchestrator.discovery.reading import Choices
 from quorate.orchestrator.discovery.show.confirmation import Confirmation
+from quorate.orchestrator.experiment.fold_rules import too_large_for_folds
 from quorate.orchestrator.formatting import MOST_NAMES, counted, listed
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import ConfigError
@@ -89,8 +91,6 @@ ENDINGS = {
     **dict.fromkeys(ONE_SHOT, "  versions: 2  # one is enough, and the second takes in late owners"),
 }
 _INNER_BLOCKS = "\n  inner_blocks: true  # also use texture from inside the image tower"
-MOST_CROSS_VALIDATED, MOST_CLASSES_IN_FOLDS = 5000, 20
-"""More images gain little from cross-validation, and with more classes its updates are large."""
 PERSONAL = """\
 evaluate:
   personal: true  # each owner adapts the joint model to its own images
@@ -170,7 +170,7 @@ def propose(
         hold_out=f"{_hold_out_text(data)}  # only tests on a domain, and never trains on it",
         reason=reason,
         fit=f"\n  fit: {fit}  # {why}" if fit else "",
-        **training_texts(method, backbone, len(found.classes), len(found), found.objective),
+        **training_texts(method, backbone, len(found.classes), len(found), found.objective, owners=len(owners.clients)),
         **_counts(method, len(owners.clients)),
     )
     if training.method:
@@ -279,24 +279,27 @@ def _hold_out_text(data: Data) -> str:
     return f"hold_out: {json.dumps(data.hold_out, ensure_ascii=False)}" if data.hold_out else "# hold_out: [DOMAIN]"
 
 
-def labels_text(classes: int, images: int = 0) -> str:
-    """The line with `use_all_labels` for so many classes and images, as far as they are known."""
-    if images <= MOST_CROSS_VALIDATED and classes <= MOST_CLASSES_IN_FOLDS:
-        return "use_all_labels: true  # learn from all images, and test by cross-validation"
-    return "use_all_labels: false  # true learns from all images, but sends six times as much"
+def labels_text(classes: int, images: int = 0, owners: int = 0, *, has_inner_blocks: bool = False) -> str:
+    """The line with `use_all_labels`. If the number of images is not known, it is 0, and the run decides."""
+    if why := too_large_for_folds(images=images, classes=classes, owners=owners, has_inner_blocks=has_inner_blocks):
+        return f"use_all_labels: false  # {why}; true learns from all images, but sends six times as much"
+    if not images:
+        return "use_all_labels: auto  # learn from all images and test by cross-validation, unless there are very many"
+    return "use_all_labels: true  # learn from all images, and test by cross-validation"
 
 
 def training_texts(
-    method: str, backbone: str, classes: int, images: int = 0, objective: str = "single_label"
+    method: str, backbone: str, classes: int, images: int = 0, objective: str = "single_label", *, owners: int = 0
 ) -> dict[str, str]:
     """Return the parts of a file that depend on its method and backbone, by their names in the templates."""
     is_logistic = method == "logistic"
+    has_inner_blocks = is_logistic and backbone not in BUNDLED
     lines = [] if objective == "single_label" else [f"objective: {objective}"]
     lines.append(f"method: {method}  # others: quorate list method")
-    lines += [labels_text(classes, images)] if is_logistic else []
+    lines += [labels_text(classes, images, owners, has_inner_blocks=has_inner_blocks)] if is_logistic else []
     return {
         "backbone": _backbone_text(backbone),
-        "inner_blocks": _INNER_BLOCKS if is_logistic and backbone not in BUNDLED else "",
+        "inner_blocks": _INNER_BLOCKS if has_inner_blocks else "",
         "method": "\n".join(lines),
         "ending": ENDINGS.get(method, "  versions: 20"),
         "evaluate": EVALUATE.get(objective, "") if is_logistic else "",
@@ -309,3 +312,6 @@ def _backbone_text(backbone: str) -> str:
     name, params = pinned(backbone), PARAMS if backbone.partition("@")[0] == PHOTOS else OTHER_PARAMS
     name = name if re.fullmatch(r"[\w./@-]+", name) else json.dumps(name)
     return f"{{name: {name}, params: {params}}}"
+
+
+keep_released_names(__name__)

@@ -1,0 +1,217 @@
+"""Estimates the memory, the disk space and the traffic of a run from the shapes of its tensors. All sizes are bytes.
+
+It loads no weights, and encodes nothing. docs/scale.md compares it with measurements.
+"""
+
+from collections.abc import Sequence
+from dataclasses import astuple, dataclass, replace
+from typing import Self
+
+import torch
+
+from quorate.orchestrator.experiment.plan import Plan
+from quorate.orchestrator.storage.commits import KEEP_EVERY
+from quorate.schemas.messages import Split
+from quorate.workers.execution.private_state import KEPT_VERSIONS
+from quorate.workers.inference._familiar import BLANK, MOST_DIRECTIONS
+from quorate.workers.linear.admm import PRODUCTS
+from quorate.workers.linear.model_tensors import ModelTensors
+from quorate.workers.method import Method, State
+from quorate.workers.models._clip import Clip
+from quorate.workers.models._inner_blocks import inner_blocks
+from quorate.workers.privacy.fixed_point import PLACES
+from quorate.workers.setting import Setting
+from quorate.workers.tensors import generator, size
+
+PROGRAM = 750e6
+"""Memory of Python with torch and open_clip."""
+WEIGHT_COPIES = 1.5
+"""Memory of a backbone that has encoded images, as a multiple of its file."""
+PER_IMAGE = 2000
+"""Memory for an image's path, hash, label and scores."""
+FEATURE_COPIES, CHUNKS = 4, 300e6
+"""Working copies of one owner's features in float32, and the most that they take with `logistic`."""
+TARGET_COPIES = 3
+"""How often an owner's targets are in memory during its step."""
+OWNER_COPIES, SERVER_COPIES = 8, 20
+"""Memory for making an update and for merging a round, as multiples of the first update in float32."""
+CACHE_OVERHEAD = 1.2
+"""The size of the cache, as a multiple of its features."""
+OUTLINE_ROWS = 1 + MOST_DIRECTIONS + len(BLANK)
+"""Features in a model's outline of its training images, which only a worker with the backbone can make."""
+TYPICAL_ROUNDS = 6
+"""`logistic` with `rounds.tolerance` usually settles after 5 to 8."""
+
+
+@dataclass(frozen=True)
+class Tower:
+    """A backbone. dim, statistics: the lengths of the parts of a feature. weights: the size of their file."""
+
+    dim: int
+    statistics: tuple[int, ...] = ()
+    weights: int = 0
+
+    @classmethod
+    def of(cls, plan: Plan) -> Self:
+        """That of a plan, whose weights are on this machine. Raises ConfigError."""
+        backbone = plan.backbone
+        weights = backbone.checkpoint.weights.stat().st_size if isinstance(backbone, Clip) else 0
+        return cls(
+            backbone.dim, inner_blocks(backbone).statistics if plan.experiment.model.inner_blocks else (), weights
+        )
+
+    @property
+    def width(self) -> int:
+        """The length of a whole feature."""
+        return self.dim + sum(self.statistics)
+
+    def used_by(self, plan: Plan) -> Self:
+        """Without the statistics, unless the run encodes them."""
+        return self if plan.experiment.model.inner_blocks else replace(self, statistics=())
+
+
+SIGLIP_TOWER = Tower(768, (768,) * 6, 813_000_000)
+"""The recommended backbone. It stands in for one that only the sites have."""
+
+
+@dataclass(frozen=True)
+class Shapes:
+    """The sizes in float32 of a model, of an owner's first and later updates, and of its targets for one image."""
+
+    model: int
+    first: int
+    later: int
+    targets: int
+
+    @classmethod
+    def of(cls, method: Method, state: State) -> Self:
+        """Those of a version. Of several variants, the largest counts."""
+        model = max(state.tensors.values(), key=size)
+        form = method.form(model) if model else model
+        later = {name: t for name, t in form.items() if name not in method.traits.once}
+        targets = sum(4 * t.shape[:-1].numel() for name, t in form.items() if name.endswith(PRODUCTS))
+        return cls(size(model), size(form), size(later), targets)
+
+    @classmethod
+    def for_classes(cls, plan: Plan, classes: int, tower: Tower) -> Self:
+        """Those of version 0. They grow linearly with the classes, so two small models tell those of a huge one."""
+        two, three = (astuple(cls.of(plan.method, plan.method.init(_blank(plan, n, tower)))) for n in (2, 3))
+        model, *others = (a + (classes - 2) * (b - a) for a, b in zip(two, three, strict=True))
+        outline = 4 * OUTLINE_ROWS * tower.used_by(plan).width if plan.has_outline else 0
+        return cls(model + outline, *others)
+
+
+@dataclass(frozen=True)
+class Estimate:
+    """What a run needs at its peak. With sites, `memory`, `cache` and `private` are those of the largest one.
+
+    backbone: the part of the memory that a run on cached features does not need. private: private state, which a
+    simulation keeps in the store. up, down: of all owners in the whole run. per_round: both, in a round after the
+    first. rounds: how many are expected.
+    """
+
+    memory: float
+    backbone: float
+    cache: float
+    private: float
+    store: float
+    up: float
+    down: float
+    per_round: float
+    rounds: int
+
+    def line(self, plan: Plan) -> str:
+        """All of it in one sentence."""
+        memory, store = f"about {rounded(self.memory)} of memory", rounded(self.store)
+        if plan.experiment.sites:
+            disk = rounded(self.cache + self.private)
+            needs = f"the largest site needs {memory} and {disk} of disk, and the store {store}"
+        else:
+            needs = f"needs {memory} and {rounded(self.cache + self.private + self.store)} of disk"
+        typical = "a typical run of " if self.rounds < plan.versions else ""
+        total = f"{rounded(self.up)} up and {rounded(self.down)} down in {typical}{self.rounds} rounds"
+        if self.rounds > 1:
+            return f"{needs}; traffic is {rounded(self.per_round)} per round, and {total}"
+        return f"{needs}; traffic is {total.removesuffix('s')}" if self.rounds else needs
+
+
+def works_on_features(method: Method) -> bool:
+    """Whether there is an estimate for a method. The memory for training inside a tower does not follow from shapes."""
+    return method.traits.cached and not (method.learns_words or method.traits.mixed)
+
+
+def tower_at_sites(plan: Plan, state: State) -> Tower:
+    """The backbone of a run with sites, as far as version 0 shows it."""
+    tower = SIGLIP_TOWER if plan.backbone.is_slow else Tower(SIGLIP_TOWER.dim)
+    if plan.experiment.method.name != "logistic":
+        return tower
+    dim, *statistics = ModelTensors(max(state.tensors.values(), key=size)).widths
+    return replace(tower, dim=dim, statistics=tuple(statistics))
+
+
+def estimate(plan: Plan, shapes: Shapes, tower: Tower, machines: Sequence[Sequence[Split]]) -> Estimate:
+    """What a run needs. machines: the owners of each site, or one list of all simulated owners."""
+    experiment, width = plan.experiment, tower.used_by(plan).width
+    owners = sum(split.train > 0 for machine in machines for split in machine)
+    asked = min(owners, experiment.rounds.in_flight) if plan.versions else 0
+    each_round = min(asked, experiment.rounds.quorum) if experiment.rounds.refill == "at_arrival" else asked
+    rounds, first, later = _rounds(plan), sent_bytes(plan, shapes.first), sent_bytes(plan, shapes.later)
+    updates = max(asked, each_round * rounds)
+    here = max(machines, key=lambda machine: sum(split.images for split in machine))
+    images, backbone = sum(split.images for split in here), WEIGHT_COPIES * tower.weights
+    merging = 0 if experiment.sites else SERVER_COPIES * shapes.first
+    versions = min(KEPT_VERSIONS if experiment.sites else 2, rounds)
+    models = 3 + rounds // KEEP_EVERY + min(rounds, experiment.rounds.max_staleness, 2)
+    sums = 2 * 2 * shapes.first if plan.method.traits.incremental else 0  # of two versions, in float64
+    return Estimate(
+        memory=PROGRAM + backbone + images * (2 * width + PER_IMAGE) + _step(plan, shapes, width, here) + merging,
+        backbone=backbone,
+        cache=CACHE_OVERHEAD * 2 * width * images,
+        private=versions * shapes.targets * sum(split.train for split in here),
+        store=models * shapes.model + sums + asked * first,
+        up=updates * later + min(owners, updates) * (first - later),
+        down=updates * shapes.model,
+        per_round=each_round * (later + shapes.model),
+        rounds=rounds,
+    )
+
+
+def sent_bytes(plan: Plan, raw: int) -> int:
+    """The size of an update under its mask or after its codec. raw: that in float32."""
+    if plan.experiment.secure_aggregation:
+        return raw * len(PLACES) if plan.method.traits.incremental else raw
+    if plan.codec.lossless:
+        return raw
+    sample = {"weight": torch.randn(128, 128, generator=generator(0, "estimate"))}
+    return raw * size(plan.codec.encode(sample, generator(0, "estimate"))) // size(sample)
+
+
+def rounded(count: float) -> str:
+    """Bytes with two significant digits, e.g. `130 MB`."""
+    count = float(f"{count:.2g}")
+    unit, factor = next((u for u in (("TB", 1e12), ("GB", 1e9), ("MB", 1e6)) if count >= u[1]), ("kB", 1e3))
+    return f"{count / factor:g} {unit}"
+
+
+def _rounds(plan: Plan) -> int:
+    settles = plan.experiment.rounds.tolerance and type(plan.method).model_change is not Method.model_change
+    return min(plan.versions, TYPICAL_ROUNDS) if settles else plan.versions
+
+
+def _step(plan: Plan, shapes: Shapes, width: int, owners: Sequence[Split]) -> float:
+    """The memory for the work of the largest of these owners."""
+    train = [split.train for split in owners]
+    largest = sum(train) if plan.method.traits.pools else max(train, default=0)
+    copies = FEATURE_COPIES * 4 * width * largest
+    features = min(copies, CHUNKS) if shapes.targets else copies
+    return features + TARGET_COPIES * shapes.targets * largest + OWNER_COPIES * shapes.first
+
+
+def _blank(plan: Plan, classes: int, tower: Tower) -> Setting:
+    """A setting with the shapes of a real one."""
+    rows = {"multi_label": classes + 1, "captions": tower.dim}.get(plan.experiment.objective, classes)
+    statistics = tower.used_by(plan).statistics if plan.method.traits.inner_blocks else ()
+    return Setting(
+        experiment=plan.experiment, classes=tuple(map(str, range(rows))), texts=torch.eye(rows, tower.dim), scale=1.0,
+        dim=tower.dim, fingerprint="", statistics=statistics,
+    )  # fmt: skip
