@@ -101,6 +101,8 @@ evaluate:
   thresholds: auto  # for each label, one that balances sensitivity and specificity
   # score: f1  # thresholds that give fewer false alarms for rare labels, and find fewer cases
 """
+TUNING_IMAGES = 512
+TUNING = f"  tuning_images: {TUNING_IMAGES}  # a large owner tries most settings of its own model on only so many\n"
 EVALUATE = {"single_label": PERSONAL, "multi_label": THRESHOLDS}
 SITE_TEXT = """\
 # The data of one site. Paths are relative to this file. `quorate check` shows what leaves the site in a run.
@@ -302,8 +304,13 @@ def training_texts(
         "inner_blocks": _INNER_BLOCKS if has_inner_blocks else "",
         "method": "\n".join(lines),
         "ending": ENDINGS.get(method, "  versions: 20"),
-        "evaluate": EVALUATE.get(objective, "") if is_logistic else "",
+        "evaluate": _evaluate_text(objective, images) if is_logistic and objective in EVALUATE else "",
     }
+
+
+def _evaluate_text(objective: str, images: int) -> str:
+    """images: 0 if their number is not known."""
+    return EVALUATE[objective] + ("" if 0 < images <= 4 * TUNING_IMAGES else TUNING)
 
 
 def _backbone_text(backbone: str) -> str:
