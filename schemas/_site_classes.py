@@ -30,14 +30,21 @@ def overview(sites: SiteClasses) -> list[str]:
     return [*lines[:MOST_LINES], *more]
 
 
-def lone_class_warnings(sites: SiteClasses, named: Collection[str] | None = None) -> Iterator[str]:
-    """A warning for each site with classes that no other has. named: `model.classes`, which are meant as they are."""
+def lone_class_warnings(
+    sites: SiteClasses, named: Collection[str] | None = None, *, are_labels: bool = False
+) -> Iterator[str]:
+    """A warning for each site with classes that no other has. named: `model.classes`, which are meant as they are.
+
+    are_labels: sites often record different ones of several labels, so only a name like another site's is in doubt.
+    """
     holders = _holders(sites) if len(sites) > 1 and named is None else {}
     lone = {site: [name for name, at in holders.items() if at == (site,)] for site in sorted(sites)}
     explained = set[str]()
     for site in sorted(lone, key=lambda site: -max(map(len, lone[site]), default=0))[:MOST_LINES]:
         if own := [name for name in lone[site] if name not in explained]:
             name, meant = _likeliest(own, unknown_names(holders, sites[site]))
+            if are_labels and _similarity(name, meant or "?") < SIMILAR:
+                continue
             explained.add(meant)  # of two sites, only one should rename its class
             classes = f"class {_some(own, quoted=True)}" if len(own) == 1 else f"classes {_some(own, quoted=True)}"
             yield f"only {site} has the {classes} ({_renaming(name, meant)})"

@@ -8,6 +8,7 @@ from pydantic import BaseModel
 
 from quorate.orchestrator.experiment import key_list
 from quorate.orchestrator.experiment.parameters import introduction, parameters
+from quorate.schemas.ranking import Ranking
 from quorate.schemas.report import Report
 from scripts.plugin_pages import GENERATED
 
@@ -44,6 +45,12 @@ Accuracies are shares from 0 to 1, and null means that nobody has measured one. 
 empty. Later releases may add keys, so ignore those that you do not know.
 """
 
+RANKING = """\
+# report.json with several labels
+
+With [several labels per image](../labels.md), [report.json](report-json.md) also has the key `ranking`.
+"""
+
 MEANINGS = {
     "run": "the name of the run",
     "status": "how the run ended; `unfinished` in the copy of a version of a run that goes on",
@@ -78,17 +85,21 @@ TYPES = {"array": "list", "object": "mapping", "string": "text"}
 def pages() -> dict[str, str]:
     """The text of each page, by its path below docs/."""
     site = "\n".join([SITE, *key_list._site_sections()])
-    report = "\n".join([REPORT, *map(_section, _models(Report))])
-    found = {"reference/site-yaml.md": site, "reference/report-json.md": report}
+    report = "\n".join([REPORT, *map(_section, _models(Report, without=Ranking))])
+    found = {
+        "reference/site-yaml.md": site,
+        "reference/report-json.md": report.replace("(#ranking)", "(report-ranking.md)"),
+        "reference/report-ranking.md": "\n".join([RANKING, *map(_section, _models(Ranking))]),
+    }
     return {path: f"{text.rstrip()}\n\n{GENERATED}\n" for path, text in found.items()}
 
 
-def _models(top: type[BaseModel]) -> list[type[BaseModel]]:
-    """The model and all that it contains, each once."""
+def _models(top: type[BaseModel], without: type[BaseModel] | None = None) -> list[type[BaseModel]]:
+    """The model and all that it contains, each once. without: a model that has a page of its own."""
     found = [top]
     for model in found:
         inner = (part for field in model.model_fields.values() for part in _models_in(field.annotation))
-        found += [part for part in dict.fromkeys(inner) if part not in found]
+        found += [part for part in dict.fromkeys(inner) if part not in (*found, without)]
     return found
 
 

@@ -31,7 +31,7 @@ from quorate.schemas.short_names import shortened
 
 if TYPE_CHECKING:
     from quorate.orchestrator.api.progress import Progress
-    from quorate.orchestrator.use.open_model import Opened
+    from quorate.orchestrator.use.open_model import Check, Opened
     from quorate.schemas._scored import Evaluation
 
 Source = str | Path | Mapping[str, Any] | Experiment
@@ -264,23 +264,24 @@ def adapt(
     logs.set_up_library()
     from quorate.orchestrator.api import adapting  # noqa: PLC0415
     from quorate.orchestrator.discovery.reading import Choices  # noqa: PLC0415
+    from quorate.orchestrator.use.adapting.adaptation import check_objective  # noqa: PLC0415
     from quorate.workers.standard_settings import standard_settings  # noqa: PLC0415
 
     choices = Choices.checked(layout, exclude, columns, root, encoding, classes=rename, roles=roles, unknown=unknown)
     folder = Path(to).expanduser()
     adapting.check_target(folder)
     with standard_settings(), ExitStack() as stack:
-        adapted = adapting.adapt_and_export(_opened(model, stack), Path(images), choices, folder)
+        adapted = adapting.adapt_and_export(_opened(model, stack, check_objective), Path(images), choices, folder)
     if verbose:
         print(*map(plain, (*adapted.notes, *adapting.summary(adapted))), sep="\n", file=sys.stderr)
     wanted = adapted.parent.wanted
     return Result(folder, weights=wanted.weights, plugins=wanted.plugins, site=wanted.site)
 
 
-def _opened(model: str | Path | Result, stack: ExitStack) -> "Opened":
+def _opened(model: str | Path | Result, stack: ExitStack, check: "Check | None" = None) -> "Opened":
     from quorate.orchestrator.use.open_model import open_model  # noqa: PLC0415
 
-    return model._opened if isinstance(model, Result) else stack.enter_context(open_model(Wanted(str(model))))
+    return model._opened if isinstance(model, Result) else stack.enter_context(open_model(Wanted(str(model)), check))
 
 
 def check(experiment: Source, **changes: Any) -> Findings:

@@ -33,7 +33,6 @@ from quorate.orchestrator.storage.commits import Commits
 from quorate.orchestrator.storage.keys import valid_run_name
 from quorate.orchestrator.storage.migration import as_begun
 from quorate.schemas.errors import BlobCorrupt, BlobError, BlobMissing, ConfigError, StoreError, WorkerFault
-from quorate.schemas.events import NotedEvent
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.report import Report
 from quorate.schemas.run_records import Event
@@ -91,7 +90,7 @@ def launch(
         exporters = list(_exporters(plan, name, environment, Commits(name, runtime.blobs), stack))
         reporter = Reporter(name, plan.versions, callback, interrupts)
         stack.enter_context(encoding_progress.reporting_to(_call_each(display.encoded, reporter.encoded)))
-        observers: list[Watcher] = [partial(_print_noted, console), *([observer(plan)] if observer else [])]
+        observers: list[Watcher] = [observer(plan)] if observer else []
         watch = _call_each(lambda _: interrupts.check(), display.watch, *exporters, *observers, reporter.watch)
         outcome = runs.execute(
             plan, runtime, name, watch, wait_s=wait_s, patience_s=environment.patience_s, reopen=reopen
@@ -102,11 +101,6 @@ def launch(
 def _console(*, quiet: bool) -> Console:
     alone = threading.current_thread() is threading.main_thread()  # two panels would overwrite each other
     return Console(stderr=True, quiet=quiet, force_jupyter=False, force_terminal=None if alone else False)
-
-
-def _print_noted(console: Console, event: Event) -> None:
-    if event.event == "noted":
-        print_lines(console, NotedEvent.model_validate(event.facts).text, wrap=console.is_terminal)
 
 
 def _connect(environment: Settings, interrupts: Interrupts, *, is_stored: bool) -> Runtime:

@@ -68,7 +68,7 @@ def _compare_classes(experiment: Experiment, sites: SiteClasses, findings: Findi
     if sites and silent:
         findings.add_fact(f"classes unknown until the run begins: those of {listed(silent)}")
     if not silent:  # another site may have the class too
-        findings.warnings += lone_class_warnings(sites, named)
+        findings.warnings += lone_class_warnings(sites, named, are_labels=experiment.objective == "multi_label")
     for site, classes in sorted(sites.items()):
         if named is not None and (reason := unknown_class(classes, named)):
             findings.warnings.append(f"{site} cannot take part: {reason}")

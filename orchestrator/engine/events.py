@@ -109,7 +109,8 @@ def _first_warnings(plan: Plan, descriptions: Collection[Description]) -> Iterat
     for found in descriptions:
         yield from site_warnings(plan, found)
     classes = _site_classes(descriptions).get("site_classes", {})
-    yield from lone_class_warnings(classes, plan.experiment.model.classes)
+    are_labels = plan.experiment.objective == "multi_label"
+    yield from lone_class_warnings(classes, plan.experiment.model.classes, are_labels=are_labels)
     older = [found.site or "the pool" for found in descriptions if not found.flags]
     if older and plan.has_outline and not plan.experiment.privacy:
         yield f"this model cannot flag unfamiliar images: a new run needs Quorate 0.9 or later at {', '.join(older)}"

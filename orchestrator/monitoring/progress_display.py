@@ -173,6 +173,8 @@ class ProgressDisplay(LiveDisplay):
         match facts:
             case events.WarnedEvent():
                 self._print_once("warned", facts.reason, f"warning: {facts.reason}")
+            case events.NotedEvent():
+                self._print(facts.text)
             case events.ContinuedEvent():
                 self._tell(f"starting with version {facts.version} of run {facts.run}")
             case events.ExtendedEvent():

@@ -53,7 +53,11 @@ class ClassIntervals:
             for place, c in enumerate(self._classes)
         ]
         self._has_labels = evaluations.experiment.get("objective") == "multi_label"
-        self._decisions = (self._has_labels and evaluations.decisions(version)) or at_one_half
+        chosen = (self._has_labels and evaluations.decisions(version)) or at_one_half
+        self._decisions = [  # the counts at one half need no histograms, which policies may withhold
+            plain if own.probability == THRESHOLD and not own.own + own.others else own
+            for own, plain in zip(chosen, at_one_half, strict=False)
+        ]
 
     def of_classes(self) -> tuple[ScoresOfClass, ...]:
         """Return them in the order of the classes. Several labels are decided by their thresholds."""

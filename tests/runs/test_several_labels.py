@@ -64,7 +64,7 @@ def test_the_counts_and_the_auc_at_sites_cover_only_the_known_labels(tmp_path):
     report = hospitals.run().report
     everyone = np.concatenate(list(hospitals.truth.values())).sum(axis=0)
     assert [c.images for c in report.classes] == [*everyone[:2], hospitals.truth["north"][:, 2].sum()]
-    assert [label.unknown for label in report.ranking.labels] == [0, 0, 120]
+    assert [label.unknown for label in report.ranking.labels] == [0, 0, 120] and not report.warnings
     assert report.ranking.auc.value == report.scores.auc > 0.99 and set(report.ranking.owners) == set(ONE_RECORDS_STARS)
     assert all(label.sensitivity.value > 0.85 and label.specificity.value > 0.85 for label in report.ranking.labels)
 
@@ -157,6 +157,12 @@ def test_a_strict_site_takes_part_but_sends_no_histogram(tmp_path, policy):
     sent = json.dumps(results_in(tmp_path / "north"))
     assert "others" not in sent and '"auc"' not in sent  # of its 12 test images, fewer than 5 are on one side
     assert set(report.ranking.owners) == {"south"} and any("thresholds" in warning for warning in report.warnings)
+
+
+def test_if_all_sites_withhold_histograms_the_labels_are_scored_at_one_half(tmp_path):
+    hospitals = Hospitals(tmp_path, ALL_RECORD, {name: {"min_count": 2} for name in ALL_RECORD}, count=100)
+    labels = hospitals.run(**QUICK).report.ranking.labels
+    assert [(label.threshold, label.sensitivity.value) for label in labels] == [(0.5, 1.0)] * 3
 
 
 def test_a_small_number_of_images_without_a_label_does_not_leave_in_an_update(tmp_path):

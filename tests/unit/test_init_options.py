@@ -61,7 +61,7 @@ def test_another_backbone_of_the_hub_is_not_quantised():
         "data --method fedclp",
         "data --backbone ViT-B/32",
         "data --site --method fedclip",
-        "tags.csv --method logistic",
+        "tags.csv --method ridge",
         "data --method fedclip --backbone tiny --rename house=qxa --rename tree=qxb",
         *(f"data --method {name}" for name in sorted(NEED_PUBLIC)),
     ],

@@ -75,10 +75,10 @@ class Logistic(Method):
     """
 
     when = (
-        "Start here if each image has one class. It needs no tuning and few rounds, whatever the owners or class "
-        "names (docs/photos.md). It trains on the images that an owner had at its first update, so start a new run for "
-        "new images. With `model.inner_blocks` it trains one model for the owners and one for visitors "
-        "(docs/inner-blocks.md). Try `quorate run experiments/logistic.yaml`."
+        "Start here, for one class per image or for several labels (docs/labels.md). It needs no tuning and few "
+        "rounds, whatever the owners or class names (docs/photos.md). It trains on the images that an owner had at "
+        "its first update, so start a new run for new images. With `model.inner_blocks` it trains one model for the "
+        "owners and one for visitors (docs/inner-blocks.md). Try `quorate run experiments/logistic.yaml`."
     )
     costs = (
         "Owners: one pass over their features per update; they keep one number for each image, class and candidate. "
@@ -86,8 +86,9 @@ class Logistic(Method):
         "hundreds of classes, name fewer candidates."
     )
     sends = (
-        "Up, once: the numbers of images per class, and the second moments of the features. Up, in each round and for "
-        "each candidate: a weighted sum of the features per class, and one validation score. Somebody who has an image "
+        "Up, once: the numbers of images per class, or with and without each label, and the second moments of the "
+        "features. Up, in each round and for each candidate: a weighted sum of the features per class, and one "
+        "validation score. Somebody who has an image "
         "can tell from these sums whether it was trained on, and read its label. That is certain in a sum of a few "
         "hundred images. With more images it fades, but does not end, and with `model.inner_blocks` it fades more "
         "slowly. The sums also show about the mean feature of each class. With `use_all_labels` they are six times "
@@ -119,8 +120,8 @@ class Logistic(Method):
         inner_penalties: as `penalties`, for the candidates that also use the statistics of `model.inner_blocks`.
         These all have the first prior.
         priors: weights of zero-shot, or of the model of `start_from`, in the head that the penalty pulls towards.
-        class_weight: `balanced` gives each class the same total weight in training and validation. The adapter then
-        shows the shares of the classes.
+        class_weight: `balanced` gives each class the same total weight in training and validation; with several labels,
+        the images with a label and those without it. The adapter then shows the shares of the classes.
         """
 
         penalties: tuple[Annotated[float, Field(ge=1e-6, le=1e6)], ...] = Field(

@@ -3,15 +3,13 @@
 units: for each image a number that it shares with its group and its copies. Units are independent; images are not.
 """
 
-from math import sqrt
 from statistics import NormalDist, fmean, harmonic_mean
 
 import numpy as np
 import numpy.typing as npt
 import torch
-from scipy.optimize import brentq
 
-from quorate.orchestrator.reports.confidence_intervals import LEVEL, wilson
+from quorate.orchestrator.reports.confidence_intervals import LEVEL, auc_interval, wilson
 from quorate.schemas._paired import Paired, difference, quantile
 from quorate.schemas._scored import Estimate, Gain
 from quorate.schemas.objective import ABSENT, PRESENT, UNKNOWN
@@ -24,8 +22,6 @@ Mask = npt.NDArray[np.bool_]
 Numbers = npt.NDArray[np.float64]
 
 Z = quantile(1 - LEVEL, intervals=1)
-EDGE = 1e-9
-"""How close to 0 and 1 a bound of an AUC is looked for."""
 
 
 def share_or_none(hits: Mask, units: Indices, weights: Numbers | None = None) -> Estimate | None:
@@ -69,23 +65,6 @@ def average_precision(y: LabelMatrix, probabilities: Numbers, units: Indices) ->
     spread = _trials(y[:, ranked] == PRESENT, units), _sum_of_squares(np.mean(influences, axis=0), units)
     found, lower = _wilson(fmean(values), *spread), _wilson(fmean(unbiased), *spread)
     return found.model_copy(update={"low": min(found.low, lower.low)})
-
-
-def auc_interval(value: float, m: float, n: float, observed: float = 0.0) -> Estimate:
-    """An AUC of m independent images with the class and n without it. observed: its variance, if that is known."""
-
-    def assumed(area: float) -> float:
-        spread = 1 + ((m + n) / 2 - 1) * ((1 - area) / (2 - area) + area / (1 + area))
-        return area * (1 - area) * spread / (m * n)
-
-    factor = max(1.0, observed / assumed(value)) if 0 < value < 1 else 1.0
-
-    def excess(area: float) -> float:
-        return abs(area - value) - Z * sqrt(factor * assumed(area))
-
-    inside = min(1 - EDGE, max(EDGE, value))
-    low, high = (float(brentq(excess, inside, end)) if value != end else end for end in (0.0, 1.0))
-    return Estimate(value=value, low=low, high=high)
 
 
 def gain(right: Mask, other: Mask, units: Indices) -> Gain:
