@@ -44,24 +44,24 @@ class SharedRidge:
             is_used = weights > 0
             z = self._x[is_used].sub_(centre).mul_(scale).mul_(roots[is_used])
             gram = _gram(z.T, torch.empty(len(centre), len(centre)))
-            heads = self._solve(gram.double(), z.T @ (roots * targets)[is_used]).T
+            heads = self._solve(gram, z.T @ (roots * targets)[is_used]).T
         return (heads * scale).contiguous(), self._mean + centre
 
     def _kernel(self, precisions: torch.Tensor, weights: torch.Tensor) -> torch.Tensor:
-        """The products of the centred, scaled and weighted features, float64 (N, N)."""
-        kernel: torch.Tensor = torch.tensordot(precisions, self._products, dims=1).double()
-        shares, roots = functional.normalize(weights.double(), p=1, dim=0), weights.double().sqrt()
+        """The products of the centred, scaled and weighted features: (N, N)."""
+        kernel: torch.Tensor = torch.tensordot(precisions, self._products, dims=1)
+        shares, roots = weights / weights.sum(), weights.sqrt()
         means = kernel @ shares
         means -= shares @ means / 2
         return kernel.sub_(means).sub_(means[:, None]).mul_(roots).mul_(roots[:, None])
 
     def _solve(self, gram: torch.Tensor, right: torch.Tensor) -> torch.Tensor:
-        """Solve a system with the penalty added. It overwrites the matrix, which is as large as the features."""
+        """Solve a system with the penalty added. It overwrites the matrix, which may be as large as the features."""
         gram.diagonal().add_(self._penalty)
         lower = torch.linalg.cholesky(gram.T, out=gram.T)
-        halfway = torch.linalg.solve_triangular(lower, right.double(), upper=False)
+        halfway = torch.linalg.solve_triangular(lower, right, upper=False)
         solved: torch.Tensor = torch.linalg.solve_triangular(lower.T, halfway, upper=True)
-        return solved.float()
+        return solved
 
 
 def _gram(rows: torch.Tensor, out: torch.Tensor) -> torch.Tensor:
