@@ -1,6 +1,7 @@
 """A large site gets the time that it needs and says what it does, and one that hangs is still given up."""
 
 import io
+from typing import get_args
 
 import pytest
 from rich.console import Console
@@ -18,7 +19,7 @@ from quorate.orchestrator.simulation.simulator import Simulator
 from quorate.orchestrator.storage.commits import Commits
 from quorate.orchestrator.storage.journal import Journal
 from quorate.schemas import rounds
-from quorate.schemas.activity import Activity
+from quorate.schemas.activity import Activity, Work
 from quorate.schemas.messages import BlobRef, Manifest, Ref, Task
 from quorate.schemas.rounds import LONGEST_TASK_S, Rounds
 from quorate.schemas.run_records import OpenTask
@@ -75,6 +76,15 @@ def test_without_min_updates_only_the_last_evaluation_gets_more_time(images, tmp
     sites.run(joint(versions=2))
     longer = {(site, task.kind, task.base) for site, task in sites.done if task.deadline_s > 60}
     assert longer == {(site, "evaluate", 2) for site in SITES}
+
+
+@pytest.mark.slow
+def test_a_site_reports_each_kind_of_its_work(tmp_path, monkeypatch):
+    images, reported = paint(tmp_path / "images", domains=SITES, per_class=7), set()  # no other test has fitted these
+    monkeypatch.setattr(activity, "report", lambda work, *_: reported.add(work))
+    Federation(tmp_path, images).run(joint(versions=1))
+    Federation(tmp_path, images).run(joint(versions=2))
+    assert reported == set(get_args(Work))
 
 
 def describing(note_at, seconds):

@@ -24,6 +24,7 @@ import torch
 
 from quorate.schemas.base import canonical, digest
 from quorate.schemas.errors import DataError
+from quorate.workers import activity
 from quorate.workers.data.backbone_input import min_side, read_input
 from quorate.workers.data.encoding_progress import EncodingRate, Step, report
 from quorate.workers.data.feature_cache.backbone_cache import BackboneCache
@@ -220,6 +221,7 @@ class Features:
                     seconds, cached, self._cached = time.monotonic() - began, self._cached, 0
                     report(Step(len(chunk.fresh), seconds, left, cached, not self._image_cache.has_failed), self._rate)
                     self._resize_chunks(seconds)
+                activity.report("encoding images" if is_loaded else "reading features", count - left, count)
                 yield chunk, fresh
                 began = time.monotonic()
 

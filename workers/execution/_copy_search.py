@@ -24,6 +24,7 @@ from quorate.infra.formats.safe_csv import csv_line
 from quorate.schemas._trust import ACCURACY_OF_OTHERS, FOUND, SEARCHED, USUAL_SHARE, CopyCounts, examples_file
 from quorate.schemas.errors import DataError
 from quorate.schemas.messages import ClientResult, Task
+from quorate.workers import activity
 from quorate.workers.data._near_copies import (
     NEIGHBOURS,
     PURITY_OF_PIXELS,
@@ -104,6 +105,7 @@ class CopySearch:
         return done[key]
 
     def _search(self, until: float) -> Copies:
+        activity.report("searching for copies")
         modified = dict[Path, int]()
         owners = [self.resources.available(owner, modified) for owner in self.owners]
         files = PathList(*(owner.images.paths for owner in owners)).strings

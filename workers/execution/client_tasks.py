@@ -19,6 +19,7 @@ from quorate.schemas.disclosure import DOUBT
 from quorate.schemas.errors import BlobCorrupt, BlobMissing, CodecError, ConfigError, DataError, Refused
 from quorate.schemas.messages import _EARLIER, ClientResult, ClientSlot, Task
 from quorate.schemas.privacy import Enrolment
+from quorate.workers import activity
 from quorate.workers.data.half_features import dense
 from quorate.workers.data.images import Indices
 from quorate.workers.data.lazy_images import images_used
@@ -161,6 +162,7 @@ class ClientTask:
                 ready.append(self._prepare(slot))
             except Exception as e:
                 results[slot.client] = self._failed(slot, e)
+        activity.report("training")
         updates = self.method.train_many([r.client for r in ready])
         for r, update in zip(ready, updates, strict=True):
             try:
@@ -267,6 +269,7 @@ class ClientTask:
         owner = self._owner(slot)
         examples, encodes = self._examples(owner)
         private, metrics = self._read_private(slot)
+        activity.report("scoring")
         own = on_device(of_method(private), self.device)
         scorer, tested = self._scorer, owner.parts.tested
         model = scorer.model(own)

@@ -14,6 +14,7 @@ import torch
 from torch.nn import functional
 
 from quorate.schemas.objective import PRESENT, UNKNOWN
+from quorate.workers import activity
 from quorate.workers.data._near_copies import evenly
 from quorate.workers.data.half_features import dense, first_parts, in_chunks
 from quorate.workers.data.lazy_images import select
@@ -252,7 +253,7 @@ def _solve(
     if start is not None:
         w, scores = start, scores + inputs.times(start)
     norm = torch.ones_like(penalty)
-    for _ in range(STEPS):
+    for _ in activity.counting("fitting its own model", range(STEPS), STEPS):
         if time.monotonic() > until:
             raise OutOfTime
         p = _probabilities(scores, y)
