@@ -69,7 +69,7 @@ def _outcome(report: dict[str, Any]) -> dict[str, str]:
     accuracies = [f"{name} {100 * gain[name]:.1f} %" for name in ("joint", "alone", "personal") if gain.get(name)]
     answered = [name for name in ("own_images", "equal_classes") if LARGE in benefit.get(name, {}).get("owners", {})]
     return {
-        "its updates that counted": f"{ledger['accepted'] + ledger['late']} in {report['version']} versions",
+        "its updates that counted": f"{ledger['accepted'] + ledger['late']}, of {report['version']} versions",
         "its verdict": f"{len(answered)} of 2 questions answered",
         "its models": ", ".join(accuracies) or "none",
     }
