@@ -308,7 +308,8 @@ class Experiment(Frozen):
             raise ValueError("captions have no classes: leave out evaluate.score, thresholds and personal")
         if self.evaluate.thresholds == "auto" and self.objective != "multi_label":
             raise ValueError("evaluate.thresholds: auto is for several labels per image; write true, or leave it out")
-        if self.privacy and self.evaluate.thresholds:
+        is_refused_later = self.objective == "multi_label" and self.method.name == "logistic"  # with the real cause
+        if self.privacy and self.evaluate.thresholds and not (is_refused_later and self.privacy.unit != "client"):
             raise ValueError("the privacy budget does not cover evaluate.thresholds: leave it out")
         return self
 

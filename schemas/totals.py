@@ -12,7 +12,10 @@ INCOMPLETE = {
     "per_class_withheld": "the scores per class leave out {}, whose site's policy withholds them",
     "comparisons_withheld": "the verdict leaves out {} with fewer groups to test on than the site's min_count",
     "auc_withheld": "the owners' AUCs and the verdict leave out {}, whose site's policy withholds them",
-    "thresholds_withheld": "the thresholds are chosen and tested without some sites, whose policies withhold that",
+    "thresholds_withheld": (
+        "the thresholds are chosen and tested without the sites whose policies withhold that; a label that no other "
+        "site records keeps 50 %, which finds few cases of a rare one (set method.params.class_weight: balanced)"
+    ),
 }
 """Warnings, by the fact with which an owner says that its evaluation lacks something."""
 

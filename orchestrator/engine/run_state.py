@@ -142,8 +142,8 @@ class RunState(TaskState):
 
     def _would_expose_labels(self) -> bool:
         """Whether too few of the accepted clients record some label that the run learns (see `label_rules`)."""
-        sites = self.commit.descriptions
-        if not (self.is_masked and any(site.recorded for site in sites)):
+        sites = self.commit.descriptions if self.is_masked else ()
+        if not any(site.recorded for site in sites):
             return False
         return not exposed_labels(sites, self.least, self.accepted_clients()) <= exposed_labels(sites, self.least)
 

@@ -5,7 +5,7 @@ A method may keep them with the help of the sums that the earlier run has left i
 
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
-from typing import Protocol, TypeGuard, runtime_checkable
+from typing import Protocol, runtime_checkable
 
 from quorate.infra.blobs import BlobStore
 from quorate.orchestrator.storage import keys
@@ -31,14 +31,11 @@ class KeepsClasses(Protocol):
         """The server's tensors at version 0. places: of the earlier classes among those of the run."""
 
 
-def _needs_memory(method: object, facts: AdapterFacts) -> TypeGuard[KeepsClasses]:
-    """Several labels do not compete, so one that is unknown in the new data simply keeps its weights."""
-    return isinstance(method, KeepsClasses) and facts.objective == "single_label"
-
-
 def stored_state(facts: AdapterFacts, experiment: Experiment, method: Method, blobs: BlobStore) -> State | None:
     """The last state of the run that made an adapter, if the store has it and the method can use it."""
-    if not _needs_memory(method, facts) or facts.method.name != experiment.method.name:
+    if not isinstance(method, KeepsClasses) or facts.method.name != experiment.method.name:
+        return None
+    if facts.objective != "single_label":  # labels do not compete, so each can simply keep its weights
         return None
     commits = Commits(facts.run, blobs)
     with suppress(BlobMissing, BlobCorrupt):
@@ -58,7 +55,7 @@ def _has_made(commits: Commits, facts: AdapterFacts) -> bool:
 
 def server_tensors(facts: AdapterFacts, classes: Sequence[str], method: Method, earlier: State | None) -> Tensors:
     """What the server begins with. classes: those of the new run, which has all earlier ones."""
-    if not _needs_memory(method, facts):
+    if not isinstance(method, KeepsClasses):
         return {}
     index = {reading(name): place for place, name in enumerate(classes)}
     return method.memory_of(earlier, [index[reading(name)] for name in facts.classes], len(classes))
@@ -75,14 +72,11 @@ def warnings(
     cause = (
         f"start_from: the data have no images of {', '.join(lacking[:MOST_NAMED])}{more}, which run {facts.run} knew"
     )
-    if experiment.objective == "multi_label":
-        yield (
-            f"{cause}; where they are unknown they stay as they were, but where they count as absent the model may "
-            "never name them again (use a column for each recorded label, not lists of labels)"
-        )
-    elif not isinstance(method, KeepsClasses):
+    if not isinstance(method, KeepsClasses):
         cure = "add some of their images, or use logistic for both runs"
         yield f"{cause}; with {experiment.method.name} the model may never name them again ({cure})"
+    elif experiment.objective == "multi_label":
+        yield f"{cause}; they keep their weights and thresholds, and no score of this run covers them"
     elif lacks_sums:
         yield (
             f"{cause}; the store has no sums of that run, so they are kept only roughly (start where that run is "

@@ -11,8 +11,8 @@ HAS_FLAG = (
     "mean of the training features and their main directions."
 )
 NO_FLAG = (
-    "It has no flag for unfamiliar images. It gives any image one of its classes, also a blank one, and often with a "
-    "high probability."
+    "It has no flag for unfamiliar images. It answers for any image, also a blank one, and often with a high "
+    "probability."
 )
 IN_FLOAT32 = (
     "`load.py` and ONNX compute in float32. Where Quorate encodes images in int8 or bf16, it gives another answer for "

@@ -8,7 +8,7 @@ from torch.nn import functional
 
 from quorate.schemas.messages import ALL
 from quorate.workers.data._statistics import UnitParts
-from quorate.workers.data.half_features import HalfFeatures, dense, first_parts
+from quorate.workers.data.half_features import HalfFeatures, dense, embedding
 from quorate.workers.execution import alone, resources
 from quorate.workers.lasting_threads import side_by_side, spare_threads
 from quorate.workers.linear import admm, inputs, own_model
@@ -48,7 +48,7 @@ def threads():
 def test_rows_in_float16_give_the_bits_of_features_in_float32():
     x, chosen = stored(50, 1).x, torch.tensor([7, 3, 49])
     whole = UnitParts(WIDTHS)(x.stored.float())
-    assert torch.equal(dense(x.take(chosen)), whole[chosen]) and torch.equal(dense(first_parts(x, DIM)), whole[:, :DIM])
+    assert torch.equal(dense(x.take(chosen)), whole[chosen]) and torch.equal(dense(embedding(x, DIM)), whole[:, :DIM])
 
 
 def test_logistic_sends_the_same_bits_for_either_form_and_on_any_number_of_threads(monkeypatch, threads):

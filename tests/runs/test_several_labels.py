@@ -185,9 +185,10 @@ def test_an_earlier_coordinator_gets_no_new_field(tmp_path):
 
 
 @pytest.mark.slow
-def test_start_from_keeps_a_finding_that_the_new_owners_do_not_record():
+@pytest.mark.parametrize(("columns", "stars"), [(TWO, 0.4), (FINDINGS, 0.0)], ids=["not recorded", "no case"])
+def test_start_from_keeps_a_finding_that_the_new_owners_cannot_teach(columns, stars):
     first = quorate.run(simulation() | QUICK, name="first", verbose=False)
-    later = simulation({"east": TWO, "far": TWO}, "later", seed=5)
+    later = simulation({"east": columns, "far": columns}, "later", seed=5, shares=(0.4, 0.4, stars))
     second = quorate.run(later | QUICK, name="second", start_from="first", verbose=False)
     files, _ = draw("new", 30, seed=8)
     before, after = (np.asarray(model.predict_proba(files)) for model in (first, second))
@@ -228,6 +229,7 @@ def test_a_run_with_slow_owners_ends_the_same_after_a_crash(tmp_path, sweep):
     ("changes", "cure"),
     [
         ({"privacy": {"epsilon": 3, "unit": "image"}}, "fedavg with privacy.unit: client"),
+        ({"privacy": {"epsilon": 3, "unit": "image"}, "evaluate": {"thresholds": "auto"}}, "fedavg with privacy.unit"),
         ({"privacy": {"epsilon": 3}}, "use a method such as fedavg"),
         ({"evaluate": {"error_rate": 0.05}}, "leave it out"),
         ({"method": "ridge"}, "logistic"),

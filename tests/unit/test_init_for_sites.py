@@ -47,7 +47,8 @@ def test_the_sites_get_the_model_and_the_evaluation_of_a_folder_of_photographs(k
     keys.invite("late", "site", REDIS, REDIS)
     joint, said = written()
     assert joint.sites == ("north", "south") and "have not joined yet: late" in said and "its label" in said
-    assert (joint.model, joint.method, joint.evaluate) == (folder.model, folder.method, folder.evaluate)
+    assert (joint.model, joint.method) == (folder.model, folder.method)
+    assert joint.evaluate == folder.evaluate.model_copy(update={"tuning_images": 512})  # sites may be large
     assert joint.evaluate.personal and joint.model.inner_blocks and "@" in joint.model.backbone.params["repo"]
     assert joint.model.backbone.params["reduced_decoding"]
     assert (joint.rounds.in_flight, joint.rounds.quorum, joint.rounds.floor) == (2, 1, 1)

@@ -66,7 +66,7 @@ def test_a_worker_keeps_the_features_of_a_new_run_and_of_the_run_with_the_last_t
 
     def alive_after_a_task_of(run):
         owner = next(iter(resources.owners(asked, run).clients.values()))
-        kept[run] = weakref.ref(resources.examples(setting, owner)[0].x)
+        kept[run] = weakref.ref(resources.features_of(setting, owner)[0].stored)
         return "".join(name for name, rows in kept.items() if rows() is not None)
 
     assert list(map(alive_after_a_task_of, "abcbd")) == ["a", "ab", "bc", "bc", "bd"]

@@ -70,12 +70,12 @@ def test_a_site_announces_its_classes_if_its_policy_allows_and_writes_that_into_
     assert (sent, lines) == (([b"[]"], []) if policy else ([b'["red"]'], ["classes: red"]))
 
 
-def test_an_announcement_holds_only_the_names_of_the_classes(tmp_path, monkeypatch):
+def test_an_announcement_holds_only_the_classes_and_the_objective(tmp_path, monkeypatch):
     sent = []
     state = SimpleNamespace(xadd=lambda key, fields, **_: sent.append(fields))
     monkeypatch.setattr(_classes, "client", lambda *_, **__: nullcontext(state))
     _announcement.announce_classes("", "north", site_in(tmp_path, per_class=1).data, ["red", "blue"])
-    assert sent == [{"names": b'["red","blue"]'}]
+    assert sent == [{"names": b'["red","blue"]', "objective": "single_label"}]
 
 
 @pytest.mark.parametrize("policy", [{}, {"approve": True}])
@@ -87,4 +87,4 @@ def test_a_site_is_told_of_the_announcement_before_it_joins(policy, tmp_path):
 @pytest.mark.parametrize("text", ['["cat", "do', "7", '["' + "x" * 300_000 + '"]'], ids=["truncated", "wrong", "huge"])
 def test_an_announcement_that_cannot_be_read_counts_as_none(text):
     state = SimpleNamespace(xrevrange=lambda *_, count: [("1-0", {"names": text})])
-    assert _classes._read(state, "north") == ()
+    assert _classes._names(_classes._read(state, "north")) == ()

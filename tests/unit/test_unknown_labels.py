@@ -91,6 +91,14 @@ def test_each_owner_in_one_table_has_its_own_empty_cells():
     assert list(_signs(images).values()) == ["11", "00", "1?", "0?", "10", "01", "00"]
 
 
+def test_the_user_can_say_that_empty_cells_are_unknown_also_among_ticks():
+    rows, roles = ["x,1,0", "x,0,1", "registry,1,"], {"owner": "site"}
+    ticked = _read(rows, "site,A,B", roles=roles)
+    assert _signs(ticked)[2] == "10" and any("empty=unknown" in finding.option for finding in ticked.findings)
+    told = _read(rows, "site,A,B", roles=roles, unknown_labels={"empty": "unknown"})
+    assert _signs(told)[2] == "1?" and "ticks" not in {finding.kind for finding in told.findings}
+
+
 def test_a_row_that_the_end_of_the_file_cuts_off_is_not_read():
     Path("data/t.csv").write_text("path,A,B\ns0.png,1,\ns1.png,,1\ns2.png,1")
     images = read_table("data/t.csv", key="path", label_columns=AB)

@@ -168,9 +168,9 @@ def test_the_images_of_all_clients_of_a_task_are_encoded_together(
 ) -> None:
     bench, images, calls = Bench(tmp_path), Features.images, list[int]()
 
-    def counted(self: Features, paths: Sequence[Path]) -> Encoded:
+    def counted(self: Features, paths: Sequence[Path], **options: bool) -> Encoded:
         calls.append(len(paths))
-        return images(self, paths)
+        return images(self, paths, **options)
 
     monkeypatch.setattr(Features, "images", counted)
     done = bench.do(bench.office.task("train", "a", ["flat-0", "noisy-0"], model=bench.model()))

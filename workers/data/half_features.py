@@ -1,7 +1,8 @@
 """Features as the cache has them, in float16. Rows become float32 only when they are used, so memory holds one copy."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
+from itertools import accumulate, pairwise
 from typing import Self
 
 import torch
@@ -62,9 +63,14 @@ def in_chunks(x: Rows, size: int = CHUNK) -> Iterator[torch.Tensor]:
     return (x[start : start + size] for start in range(0, max(1, len(x)), size))
 
 
-def first_parts(x: Rows, width: int) -> Rows:
-    """Return the first columns, such as the embedding, without a copy. A part must end there."""
+def parts_of(x: Rows, widths: Sequence[int]) -> list[Rows]:
+    """Return the first parts of the features, without a copy. widths: of these parts, beginning with the embedding."""
+    columns = [slice(start, end) for start, end in pairwise(accumulate(widths, initial=0))]
     if not isinstance(x, HalfFeatures):
-        return x[:, :width]
-    parts = tuple(own for place, own in enumerate(x.unit_parts) if sum(x.unit_parts[:place]) < width)
-    return replace(x, stored=x.stored[:, :width], unit_parts=parts)
+        return [x[:, some] for some in columns]
+    return [replace(x, stored=x.stored[:, some], unit_parts=x.unit_parts[i : i + 1]) for i, some in enumerate(columns)]
+
+
+def embedding(x: Rows, dim: int) -> Rows:
+    """Return the features without the statistics of inner blocks, and without a copy."""
+    return parts_of(x, [dim])[0]

@@ -34,7 +34,7 @@ from quorate.workers.data._near_copies import (
     near_copies,
     pixel_points,
 )
-from quorate.workers.data.half_features import Rows, first_parts
+from quorate.workers.data.half_features import Rows, embedding
 from quorate.workers.data.owners import Owner
 from quorate.workers.data.path_list import PathList
 from quorate.workers.data.thumbnails import _OUTLINE_SIDE, BATCH, Thumbnails
@@ -128,7 +128,7 @@ class CopySearch:
             for owner in batch:
                 features, encodes = self.resources.features_of(self.setting, owner)
                 self.encodes += encodes
-                yield first_parts(features, self.setting.dim)
+                yield embedding(features, self.setting.dim)
         _check_time(until)
 
     def _pixel_points(self, contents: Sequence[str], files: Sequence[str], until: float) -> torch.Tensor:

@@ -30,7 +30,11 @@ def returning_freed_memory(images: int) -> Iterator[None]:
 
     Afterwards malloc works as after `tensors.keep_freed_memory`. Does nothing without glibc.
     """
-    mallopt = _of_glibc("mallopt") if images > MANY_IMAGES else lambda *_: 0
+    if images <= MANY_IMAGES:
+        yield
+        return
+    mallopt = _of_glibc("mallopt")
+    _of_glibc("malloc_trim")(0)  # in a simulation, the merge has left gaps
     mallopt(M_MMAP_THRESHOLD, MIB)
     try:
         yield

@@ -22,7 +22,7 @@ from typing import TypeVar
 import torch
 from torch.nn import functional
 
-from quorate.workers.data.half_features import CHUNK, dense, first_parts
+from quorate.workers.data.half_features import CHUNK, dense, parts_of
 from quorate.workers.data.lazy_images import select
 from quorate.workers.lasting_threads import side_by_side
 from quorate.workers.linear import losses
@@ -275,8 +275,7 @@ def _split(examples: Examples) -> Iterator[Examples]:
 
 
 def _rows(x: torch.Tensor, widths: Sequence[int]) -> Parts:
-    parts = torch.split(dense(first_parts(x, sum(widths))), list(widths), dim=1)
-    return [functional.pad(functional.normalize(part, dim=1), (0, 1), value=1.0) for part in parts]
+    return [functional.pad(functional.normalize(dense(part), dim=1), (0, 1), value=1.0) for part in parts_of(x, widths)]
 
 
 def _logits(rows: Parts, heads: Parts) -> torch.Tensor:

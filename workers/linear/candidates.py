@@ -80,15 +80,20 @@ def _start(solver: admm.Solver, model: ModelTensors) -> admm.Parts:
     return [len(heads) * model.logit_scale * part for part in heads]
 
 
-def keeping_unknown(fitted: admm.Parts, start: admm.Parts, counts: torch.Tensor) -> admm.Parts:
-    """Return the candidates, with the head of version 0 for each label that no image is known to have or to lack.
+def keeping_labels(
+    fitted: admm.Parts, start: admm.Parts, counts: torch.Tensor, earlier: torch.Tensor | None
+) -> admm.Parts:
+    """Return the candidates, with the head of version 0 for each label that the images cannot teach.
 
-    The penalty would shrink that head, and an earlier model's label would be lost. start: as `starts` returns it.
+    That is a label that is unknown in all of them, or an earlier model's label that none has or none lacks.
+    start: as `starts` returns it. counts: (K, 2). earlier: (K,), above 0 for the labels of the model of `start_from`.
     """
-    is_unknown = (counts.sum(dim=1) == 0)[:, None, None]
+    is_kept = counts.sum(dim=1) == 0
+    if earlier is not None:
+        is_kept |= (earlier > 0) & (counts.amin(dim=1) == 0)
     of_models = (head.float().view(len(counts), -1, head.shape[1]) for head in start)
     return [
-        torch.where(is_unknown, heads.repeat_interleave(part.shape[1] // heads.shape[1], dim=1), part)
+        torch.where(is_kept[:, None, None], heads.repeat_interleave(part.shape[1] // heads.shape[1], dim=1), part)
         for part, heads in zip(fitted, of_models, strict=True)
     ]
 

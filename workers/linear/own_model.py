@@ -16,7 +16,7 @@ from torch.nn import functional
 from quorate.schemas.objective import PRESENT, UNKNOWN
 from quorate.workers import activity
 from quorate.workers.data._near_copies import evenly
-from quorate.workers.data.half_features import dense, first_parts, in_chunks
+from quorate.workers.data.half_features import dense, embedding, in_chunks
 from quorate.workers.data.lazy_images import select
 from quorate.workers.linear.inputs import BIAS_INPUT, Inputs, Orthogonal, Standardised, axes_of_few, standardising
 from quorate.workers.method import Examples
@@ -181,7 +181,7 @@ def _fit_both_kinds(
         near = start and Head(start.weight[: len(inner)], start.bias[: len(inner)])
         heads.append(_fit_many([part.x for part in parts], widened(zero_shot), inner, solve, dim=dim, start=near))
     if len(others):
-        found = _fit_embedding(torch.cat([dense(first_parts(part.x, dim)) for part in parts]), zero_shot, others, solve)
+        found = _fit_embedding(torch.cat([dense(embedding(part.x, dim)) for part in parts]), zero_shot, others, solve)
         heads.append(Head(widened(found.weight), found.bias))
     return Head(torch.cat([head.weight for head in heads]), torch.cat([head.bias for head in heads]))
 

@@ -21,7 +21,7 @@ from torch.nn import functional
 
 from quorate.schemas.base import Frozen
 from quorate.schemas.messages import ALL
-from quorate.workers.data.half_features import CHUNK, first_parts, in_chunks  # noqa: F401  earlier releases had CHUNK here
+from quorate.workers.data.half_features import CHUNK, embedding, in_chunks  # noqa: F401  earlier releases had CHUNK here
 from quorate.workers.data.lazy_images import select
 from quorate.workers.inference._familiar import first_outline, outline
 from quorate.workers.linear import admm, class_means, losses, moments, stand_ins
@@ -39,7 +39,7 @@ from quorate.workers.linear.candidates import (
     HeadWithCandidates,
     HeadWithStatistics,
     choices,
-    keeping_unknown,
+    keeping_labels,
     starts,
     with_head,
 )
@@ -227,7 +227,8 @@ class Logistic(Method):
         for solver in solvers:
             start = [sums[name] for name in solver.names(START)]
             fitted = solver.fit(grams, totals, start, server_lr)
-            fitted = keeping_unknown(fitted, start, counts) if old.has_several_labels else fitted
+            if old.has_several_labels:
+                fitted = keeping_labels(fitted, start, counts, sums.get(stand_ins.EARLIER_COUNTS))
             totals = stand_ins.cautious(totals, solver)
             model |= {SOLVER + name: t for name, t in zip(solver.names(admm.CANDIDATES), fitted, strict=True)}
         delivered, *of_folds = choices(solvers, totals)
@@ -329,7 +330,8 @@ def _same_fold(examples: Examples, fold: int) -> torch.Tensor:
 
 def _marks(examples: Examples, dim: int) -> torch.Tensor:
     """dim: of the embedding."""
-    beginnings = torch.cat([x[:, :MARK_LENGTH].clone() for x in in_chunks(first_parts(examples.x, dim))])
+    features = embedding(examples.x, dim) if dim >= MARK_LENGTH else examples.x
+    beginnings = torch.cat([x[:, :MARK_LENGTH].clone() for x in in_chunks(features)])
     return torch.column_stack([functional.normalize(beginnings, dim=1), examples.y])
 
 

@@ -53,23 +53,30 @@ UnknownLabels = Annotated[dict[Kind, Meaning], BeforeValidator(parse_meanings)]
 
 def meaning_of(state: State, meanings: Meanings) -> Meaning:
     """How a label in this state counts."""
-    if state in KINDS:
+    if (state := _as_told(state, meanings)) in KINDS:
         return meanings.get(state, "unknown")
     return "present" if state == "present" else "absent"
+
+
+def _as_told(state: State, meanings: Meanings) -> State:
+    """If the user says that empty cells are unknown, that also holds among ticks."""
+    return "empty" if state == "unticked" and meanings.get("empty") == "unknown" else state
 
 
 def unknown_findings(counts: Counts, meanings: Meanings) -> Iterator[Finding]:
     """Notes on the labels that the data leave open, and a warning for those that no image is known to lack."""
     by_meaning = defaultdict[Meaning, Counts](Counter)
     for (label, state), count in counts.items():
-        by_meaning[meaning_of(state, meanings)][label, state] = count
+        by_meaning[meaning_of(state, meanings)][label, _as_told(state, meanings)] += count
     if by_meaning["unknown"]:
         yield from _still_unknown(by_meaning["unknown"], counts.total())
     for meaning in ("absent", "present"):
         if kinds := _by_kind(by_meaning[meaning]):
             yield note("given meanings", f"unknown labels that count as {meaning}: {_in_words(kinds)}")
-    if ticked := sorted(label for label, state in counts if state == "unticked"):
-        yield note("ticks", f"an empty cell means absent where there are only ones: {_some(ticked)}")
+    if ticked := sorted(label for label, state in by_meaning["absent"] if state == "unticked"):
+        text = f"an empty cell means absent where a column or an owner has no zeros: {_some(ticked)}"
+        fix = "if not, set `unknown_labels: {empty: unknown}` in data.params"
+        yield Finding("ticks", text, fix, "if not, add --unknown empty=unknown", level="note")
     labels = {meaning: _by_label(own).keys() for meaning, own in by_meaning.items()}
     if one_sided := sorted((labels["present"] & labels["unknown"]) - labels["absent"]):
         kinds = _by_kind(Counter({key: n for key, n in by_meaning["unknown"].items() if key[0] in one_sided}))
