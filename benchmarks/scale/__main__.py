@@ -34,6 +34,7 @@ class Checkout:
         for left_over in ("runs", ".quorate"):
             shutil.rmtree(self.folder / left_over, ignore_errors=True)
         experiment = self._experiment()
+        self._start("check", experiment).wait()  # it fills the cache for the search for copies, as a user's would
         began, process = time.monotonic(), self._start("run", experiment, "--name", "measured")
         _, status, used = os.wait4(process.pid, 0)
         if status:
