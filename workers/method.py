@@ -69,7 +69,6 @@ class Traits:
     inner_blocks: it uses the statistics of `model.inner_blocks`. A feature is then the embedding followed by the
     vectors of `Setting.statistics`, each scaled to length 1. See INNER for the names of its tensors.
     cross_validates: with `use_all_labels` it gets `Client.folds`, and has the models of `Method.without`.
-    chunked: it takes the features of a large owner in chunks, as `workers.data.half_features.HalfFeatures`.
     fast_server_lr: the default of `rounds.server_lr` with `rounds.tolerance` and `model.inner_blocks`. A method that
     names one takes `server_lr` even if it combines the updates itself.
     """
@@ -95,7 +94,6 @@ class Traits:
     inner_blocks: bool = False
     cross_validates: bool = False
     fast_server_lr: float | None = None
-    chunked: bool = False
 
 
 @dataclass(frozen=True)
@@ -252,6 +250,8 @@ class Method(Plugin, ABC):
     other_backbone: Choice | None = None
     _has_outline: ClassVar[bool] = False
     """Whether its model can have an outline of the training images (see `workers.inference._familiar`)."""
+    _takes_chunks: ClassVar[bool] = False
+    """Whether it trains on the `HalfFeatures` of a large owner. It is not inherited: a subclass may need a tensor."""
 
     class Params(Frozen):
         """No parameters."""

@@ -55,7 +55,6 @@ def _unknown_keys(experiment: Experiment, version: str) -> list[str]:
         ("reduced_decoding", "reduced_decoding" in params, (0, 11)),
         ("inspect_tower", "inspect_tower" in params, (0, 17)),
         ("logistic with several labels", experiment.is_logistic_on_labels, (0, 19)),
-        ("evaluate.tuning_images", experiment.evaluate.tuning_images, (0, 19)),
     )
     return [key for key, is_set, since in needs if is_set and known < since]
 

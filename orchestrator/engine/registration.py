@@ -75,7 +75,9 @@ class Registration:
     def fail(self, failure: TaskFailure) -> None:
         """Refuse a site that says it cannot take part."""
         reason = refusal(failure.message)
-        if reason.startswith(OTHER_VERSION) and self._agreed().experiment.use_all_labels:
+        if reason.startswith(OTHER_VERSION) and self._agreed().experiment.evaluate.tuning_images:
+            reason += "; or start a new run while it is online"
+        elif reason.startswith(OTHER_VERSION) and self._agreed().experiment.use_all_labels:
             reason += f"; or {fold_rules.WITHOUT_ALL_LABELS}"
         self._join(self.state.open[failure.task_id], None, reason)
 

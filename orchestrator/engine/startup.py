@@ -34,7 +34,7 @@ from quorate.orchestrator.storage.journal import Journal
 from quorate.orchestrator.storage.lease import Lease
 from quorate.schemas.base import canonical
 from quorate.schemas.errors import BlobCorrupt, BlobExists, BlobMissing, CodecError, ConfigError, RunFailed
-from quorate.schemas.experiment import Setting
+from quorate.schemas.experiment import Experiment, Setting
 from quorate.schemas.messages import ALL, BlobRef, Description, Manifest
 from quorate.schemas.names import unknown_names
 from quorate.schemas.objective import FEWEST_CLASSES
@@ -110,8 +110,12 @@ class Startup:
         """
         asked = self._ask_for_descriptions()
         found = self._described(asked)
+        if found.older and self.plan.experiment.evaluate.tuning_images:  # it only saves time, and needs 0.19
+            evaluate = self.plan.experiment.evaluate.model_copy(update={"tuning_images": None})
+            asked = self._ask_again(self.plan.experiment.model_copy(update={"evaluate": evaluate}), "describe-older")
+            found = self._described(asked)
         if self._gives_up_folds(found):
-            asked = self._ask_without_all_labels()
+            asked = self._ask_again(self.plan.experiment.with_all_labels(False), "describe-again")
             found = self._described(asked)
         later = [*self.tasks.open.values(), *self.tasks.expired.values()]
         if encodes_first(self.plan):  # a site encodes before it answers this task; the one in its queue is ignored
@@ -165,11 +169,11 @@ class Startup:
             self.journal.record("warned", self.clock.now(), 0, reason=f"{outcome}: {reason}")
         return bool(reason)
 
-    def _ask_without_all_labels(self) -> list[OpenTask]:
-        """Begin again with the split that every site knows and allows."""
-        self.plan = self.tasks.plan = replace(self.plan, experiment=self.plan.experiment.with_all_labels(False))
+    def _ask_again(self, experiment: Experiment, name: str) -> list[OpenTask]:
+        """Begin again with settings that more sites know and allow."""
+        self.plan = self.tasks.plan = replace(self.plan, experiment=experiment)
         self.answers.clear()
-        return self._ask_for_descriptions("describe-again")
+        return self._ask_for_descriptions(name)
 
     def _described(self, asked: list[OpenTask]) -> CheckedDescriptions:
         """Which of the answers so far fit together."""

@@ -203,7 +203,8 @@ class StartupTasks(TaskState):
             if "this worker uses 0.3." in reason and self.plan.experiment.defaults != "0.3":
                 reason = f'{reason.removesuffix(")")}, or add defaults: "0.3" to the experiment)'
             self._answer(task, reason)
-            is_asked_again = reason.startswith(OTHER_VERSION) and self.plan.experiment.use_all_labels
+            may_go = self.plan.experiment.use_all_labels or self.plan.experiment.evaluate.tuning_images
+            is_asked_again = reason.startswith(OTHER_VERSION) and may_go
             if task.site and is_refusal(failure, task.site) and not is_asked_again:
                 self.refuse(task.site, reason, self.journal, at)
             elif not is_asked_again:

@@ -76,7 +76,7 @@ def warnings(
         cure = "add some of their images, or use logistic for both runs"
         yield f"{cause}; with {experiment.method.name} the model may never name them again ({cure})"
     elif experiment.objective == "multi_label":
-        yield f"{cause}; they keep their weights and thresholds, and no score of this run covers them"
+        yield f"{cause}; such a label keeps its weights and its threshold, and no score of this run covers it"
     elif lacks_sums:
         yield (
             f"{cause}; the store has no sums of that run, so they are kept only roughly (start where that run is "

@@ -14,6 +14,7 @@ from quorate.orchestrator.storage.commits import KEEP_EVERY
 from quorate.schemas.messages import Split
 from quorate.workers.execution.private_state import KEPT_VERSIONS
 from quorate.workers.inference._familiar import BLANK, MOST_DIRECTIONS
+from quorate.workers.lasting_threads import threads_for
 from quorate.workers.linear.admm import PRODUCTS
 from quorate.workers.linear.model_tensors import ModelTensors
 from quorate.workers.method import Method, State
@@ -31,6 +32,8 @@ PER_IMAGE = 2000
 """Memory for an image's path, hash, label and scores."""
 FEATURE_COPIES, CHUNKS = 4, 300e6
 """Working copies of one owner's features in float32, and the most that they take with `logistic`."""
+PER_THREAD = 100e6
+"""What a further thread takes besides those copies."""
 TARGET_COPIES = 3
 """How often an owner's targets are in memory during its step."""
 OWNER_COPIES, SERVER_COPIES = 8, 20
@@ -199,12 +202,15 @@ def _rounds(plan: Plan) -> int:
 
 
 def _step(plan: Plan, shapes: Shapes, width: int, owners: Sequence[Split]) -> float:
-    """The memory for the work of the largest of these owners."""
+    """The memory for the work of the largest owner, and for fitting several own models at a time."""
     train = [split.train for split in owners]
     largest = sum(train) if plan.method.traits.pools else max(train, default=0)
     copies = FEATURE_COPIES * 4 * width * largest
     features = min(copies, CHUNKS) if shapes.targets else copies
-    return features + TARGET_COPIES * shapes.targets * largest + OWNER_COPIES * shapes.first
+    threads = threads_for(max((split.images for split in owners), default=0), torch.get_num_threads())
+    more = min(threads, len(owners)) - 1 if plan.experiment.evaluate.alone and owners else 0
+    own_models = more * (features + PER_THREAD)
+    return features + own_models + TARGET_COPIES * shapes.targets * largest + OWNER_COPIES * shapes.first
 
 
 def _blank(plan: Plan, classes: int, tower: Tower) -> Setting:

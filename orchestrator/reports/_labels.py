@@ -12,6 +12,8 @@ from quorate.schemas.objective import THRESHOLD
 from quorate.schemas.report import Report
 
 CHANCE = 0.5
+_FEW_CASES = 5
+"""With fewer test images of a label, the report warns of its threshold."""
 _WEAKEST = 2
 """Labels that the short report names."""
 
@@ -35,7 +37,7 @@ def note(labels: Sequence[ScoresOfClass]) -> str:
 
 
 def summary(labels: Sequence[ScoresOfClass]) -> Iterator[str]:
-    """Yield one sentence on the thresholds, and one on the weakest labels."""
+    """Yield a sentence on the thresholds, one on the weakest labels, and a warning of the rarest."""
     pairs = [(c.sensitivity.value, c.specificity.value) for c in labels if c.sensitivity and c.specificity]
     if pairs:
         sensitivity, specificity = (percent(fmean(side)) for side in zip(*pairs, strict=True))
@@ -45,6 +47,11 @@ def summary(labels: Sequence[ScoresOfClass]) -> Iterator[str]:
     if len(set(aucs.values())) > 1:
         weakest = list(aucs)[: min(_WEAKEST, len(aucs) - 1)]
         yield Answer(f"lowest AUC of {len(aucs):,} labels: {listed([f'{n} {percent(aucs[n])}' for n in weakest])}")
+    if _has_chosen_thresholds(labels) and (rare := [c.name for c in labels if c.images < _FEW_CASES]):
+        yield (
+            f"fewer than {_FEW_CASES} test images have {listed(rare)}: a threshold from so few cases can be far off, "
+            "so score the model on new images"
+        )
 
 
 def table(labels: Sequence[ScoresOfClass], most: int) -> Rows:

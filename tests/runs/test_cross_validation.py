@@ -276,6 +276,19 @@ def test_with_a_site_of_an_earlier_release_all_keep_their_split(tmp_path, monkey
     assert outcome.report.warnings == ("all owners keep the split 60/20/20: south must be upgraded for use_all_labels",)
 
 
+def test_a_site_that_does_not_know_tuning_images_takes_part_and_keeps_its_folds(tmp_path, monkeypatch):
+    read = Resources.read_setting
+
+    def as_in_0_18(resources, ref) -> Setting:
+        if resources.site.name == "south":
+            Setting.model_validate_json(resources.blobs.get(ref).replace(b"tuning_images", b"unknown_key"))
+        return read(resources, ref)
+
+    monkeypatch.setattr(Resources, "read_setting", as_in_0_18)
+    report = Federation(tmp_path).run(evaluate={"alone": False, "tuning_images": 512}, **AT_SITES).report
+    assert report.cross_validated and set(report.ledger) == {"north", "south"} and not report.warnings
+
+
 @pytest.mark.slow
 def test_privacy_per_image_trains_on_the_validation_images_and_tests_on_the_same_ones():
     paint(Path("images"), domains=("flat", "noisy"), per_class=20)

@@ -1,7 +1,10 @@
 """Owners with more images than a chunk: their features stay in float16, and all cores give the same result."""
 
 from dataclasses import replace
+from threading import Event
+from types import SimpleNamespace
 
+import numpy as np
 import pytest
 import torch
 from torch.nn import functional
@@ -10,7 +13,8 @@ from quorate.schemas.messages import ALL
 from quorate.workers.data._statistics import UnitParts
 from quorate.workers.data.half_features import HalfFeatures, dense, embedding
 from quorate.workers.execution import alone, resources
-from quorate.workers.lasting_threads import side_by_side, spare_threads
+from quorate.workers.execution.client_tasks import ClientTask
+from quorate.workers.lasting_threads import side_by_side, spare_threads, threads_for
 from quorate.workers.linear import admm, inputs, own_model
 from quorate.workers.linear.own_model import fit_alone
 from quorate.workers.method import Examples
@@ -75,6 +79,40 @@ def test_jobs_use_the_threads_that_torch_had_and_their_own_jobs_do_not(threads):
         assert list(side_by_side([torch.get_num_threads, spare_threads.get] * 4)) == [1] * 8
         assert spare_threads.get() == 3
     assert (spare_threads.get(), torch.get_num_threads()) == (1, 3)
+
+
+def test_many_threads_take_only_a_few_large_owners_at_a_time():
+    assert [threads_for(images, 16) for images in (100, 2500, 40_000)] == [16, 8, 2] and threads_for(40_000, 1) == 1
+
+
+def test_a_fit_stops_when_nobody_waits_for_it(threads):
+    train, began, ended = stored(100, 1), Event(), []
+
+    def interrupted():
+        began.wait(60)
+        raise KeyboardInterrupt
+
+    def fitting():
+        began.set()
+        for _ in range(200):
+            fit_alone(train, train, torch.zeros(CLASSES, DIM))
+        ended.append(True)
+
+    threads(2)
+    with one_thread(), pytest.raises(KeyboardInterrupt):
+        list(side_by_side([interrupted, fitting]))
+    assert began.is_set() and not ended
+
+
+def test_a_subclass_of_logistic_gets_a_large_owner_as_a_tensor():
+    class Mine(Logistic):
+        pass
+
+    def kinds_given_to(method):
+        task = SimpleNamespace(method=method(method.Params()), device=torch.device("cpu"))
+        return type(ClientTask._selected(task, stored(10, 1), np.arange(5)).x)
+
+    assert (kinds_given_to(Logistic), kinds_given_to(Mine)) == (HalfFeatures, torch.Tensor)
 
 
 @pytest.mark.parametrize("most_kept", [0, inputs.MOST_KEPT], ids=["made for each step", "kept"])

@@ -54,12 +54,13 @@ class Questions:
         sample = self._sample(everyone, most)
         travelling = {slot.client for slot in self._sample(sample, _MOST_VISITING) if not self.resources.site}
         asked = everyone if self.setting.experiment.evaluate.personal else sample
-        compared = side_by_side(partial(_in_time, self._comparing(slot.client)) for slot in asked)
+        largest = max((len(self.clients[slot.client].owner.images) for slot in asked), default=0)
+        compared = side_by_side((partial(_in_time, self._comparing(slot.client)) for slot in asked), largest)
         for slot, found in zip(asked, compared, strict=True):
             self._answer_first(slot, found, travels=slot.client in travelling)
         clients = [slot.client for slot in sample if self._is_asked_again(slot.client) or slot.client in travelling]
-        fitted = side_by_side(partial(_in_time, partial(self._other_heads, self._alone(name))) for name in clients)
-        for client, heads in zip(clients, fitted, strict=True):
+        fits = (partial(_in_time, partial(self._other_heads, self._alone(name))) for name in clients)
+        for client, heads in zip(clients, side_by_side(fits, largest), strict=True):
             self._answer_second(client, heads)
         hosts = [slot.client for slot in sample if self.results[slot.client].baselines]
         if hosts and self._may_share:

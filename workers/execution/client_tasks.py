@@ -204,7 +204,8 @@ class ClientTask:
 
     def _selected(self, examples: Examples, part: Indices) -> Examples:
         chosen = select(examples, part).to(self.device)
-        return chosen if self.method.traits.chunked else Examples(dense(chosen.x), chosen.y)
+        takes_chunks = vars(type(self.method)).get("_takes_chunks")
+        return chosen if takes_chunks else Examples(dense(chosen.x), chosen.y)
 
     def _parts_in_training(self, owner: Owner) -> Parts:
         """Without the validation images that certify an error rate."""

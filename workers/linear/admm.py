@@ -263,8 +263,8 @@ def _gram(z: torch.Tensor) -> torch.Tensor:
 
 
 def _computed(jobs: Iterable[Callable[[], T]], device: torch.device) -> Iterator[T]:
-    """The results of the jobs. A GPU gains nothing from several threads."""
-    return side_by_side(jobs) if device.type == "cpu" else (job() for job in jobs)
+    """The results of jobs on a chunk each. A GPU gains nothing from several threads."""
+    return side_by_side(jobs, CHUNK) if device.type == "cpu" else (job() for job in jobs)
 
 
 def _split(examples: Examples) -> Iterator[Examples]:

@@ -18,6 +18,7 @@ from quorate.workers import activity
 from quorate.workers.data._near_copies import evenly
 from quorate.workers.data.half_features import dense, embedding, in_chunks
 from quorate.workers.data.lazy_images import select
+from quorate.workers.lasting_threads import stop_if_abandoned
 from quorate.workers.linear.inputs import BIAS_INPUT, Inputs, Orthogonal, Standardised, axes_of_few, standardising
 from quorate.workers.method import Examples
 from quorate.workers.rare_classes import balanced_weights
@@ -254,6 +255,7 @@ def _solve(
         w, scores = start, scores + inputs.times(start)
     norm = torch.ones_like(penalty)
     for _ in activity.counting("fitting its own model", range(STEPS), STEPS):
+        stop_if_abandoned()
         if time.monotonic() > until:
             raise OutOfTime
         p = _probabilities(scores, y)

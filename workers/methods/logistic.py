@@ -107,10 +107,11 @@ class Logistic(Method):
     traits = Traits(
         lossy=False, discounted=False, aggregates=False, incremental=True, inner_blocks=True, cross_validates=True,
         once=moments.NAMES,
-        fast_server_lr=3.0, chunked=True, objectives=("single_label", "multi_label"),
+        fast_server_lr=3.0, objectives=("single_label", "multi_label"),
     )  # fmt: skip
     per_unit = "clipped_logistic"
     _has_outline = True
+    _takes_chunks = True
 
     class Params(Frozen):
         """The candidates. Without validation images the first penalty and the first prior are used.
