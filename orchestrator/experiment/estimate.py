@@ -30,7 +30,7 @@ WEIGHT_COPIES = 1.5
 """Memory of a backbone that has encoded images, as a multiple of its file."""
 PER_IMAGE = 2000
 """Memory for an image's path, hash, label and scores."""
-FEATURE_COPIES, CHUNKS = 4, 300e6
+FEATURE_COPIES, CHUNKS = 6, 400e6
 """Working copies of one owner's features in float32, and the most that they take with `logistic`."""
 PER_THREAD = 100e6
 """What a further thread takes besides those copies."""
@@ -38,6 +38,8 @@ TARGET_COPIES = 3
 """How often an owner's targets are in memory during its step."""
 OWNER_COPIES, SERVER_COPIES = 8, 20
 """Memory for making an update and for merging a round, as multiples of the first update in float32."""
+KEPT_UPDATES = 512 * 2**20
+"""The most bytes of updates that the loop keeps until it merges them."""
 CACHE_OVERHEAD = 1.2
 """The size of the cache, as a multiple of its features."""
 OUTLINE_ROWS = 1 + MOST_DIRECTIONS + len(BLANK)
@@ -162,7 +164,7 @@ def estimate(plan: Plan, shapes: Shapes, tower: Tower, machines: Sequence[Sequen
     updates = max(asked, each_round * rounds)
     here = max(machines, key=lambda machine: sum(split.images for split in machine))
     images, backbone = sum(split.images for split in here), WEIGHT_COPIES * tower.weights
-    merging = 0 if experiment.sites else SERVER_COPIES * shapes.first
+    merging = 0 if experiment.sites else SERVER_COPIES * shapes.first + min(KEPT_UPDATES, asked * shapes.first)
     versions = min(KEPT_VERSIONS if experiment.sites else 2, rounds)
     models = 3 + rounds // KEEP_EVERY + min(rounds, experiment.rounds.max_staleness, 2)
     sums = 2 * 2 * shapes.first if plan.method.traits.incremental else 0  # of two versions, in float64
