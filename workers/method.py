@@ -251,10 +251,15 @@ class Method(Plugin, ABC):
     _has_outline: ClassVar[bool] = False
     """Whether its model can have an outline of the training images (see `workers.inference._familiar`)."""
     _takes_chunks: ClassVar[bool] = False
-    """Whether it trains on the `HalfFeatures` of a large owner. It is not inherited: a subclass may need a tensor."""
+    """Whether it trains on the `HalfFeatures` of a large owner, and on one owner at a time. Both save memory."""
 
     class Params(Frozen):
         """No parameters."""
+
+    @property
+    def _gets_chunks(self) -> bool:
+        """A subclass does not inherit `_takes_chunks`, because its own code may need a tensor."""
+        return bool(vars(type(self)).get("_takes_chunks"))
 
     @property
     def learns_words(self) -> bool:

@@ -116,7 +116,7 @@ class ClientTask:
             raise Refused("a site uploads each update by itself")
         size = expected_size(self.method.form(self.incoming), self._encoding[0])
         self.blobs.check_upload(len(self.task.clients) * size)
-        slots, count = self.task.clients, 1 if _takes_chunks(self.method) else BATCH_OF.get(self.device.type, BATCH)
+        slots, count = self.task.clients, 1 if self.method._gets_chunks else BATCH_OF.get(self.device.type, BATCH)
         batches = (slots[start : start + count] for start in range(0, len(slots), count))
         if self.task.stacked:
             yield from self._upload_stack([done for batch in batches for done in self._train(batch, self._row)])
@@ -204,7 +204,7 @@ class ClientTask:
 
     def _selected(self, examples: Examples, part: Indices) -> Examples:
         chosen = select(examples, part).to(self.device)
-        return chosen if _takes_chunks(self.method) else Examples(dense(chosen.x), chosen.y)
+        return chosen if self.method._gets_chunks else Examples(dense(chosen.x), chosen.y)
 
     def _parts_in_training(self, owner: Owner) -> Parts:
         """Without the validation images that certify an error rate."""
@@ -396,8 +396,3 @@ class ClientTask:
         experiment, allowed = self.setting.experiment, self.resources.allowed
         codec: Codec = load("quorate.workers.codecs", experiment.codec, allowed=allowed)
         return codec, [load("quorate.workers.transforms", c, allowed=allowed) for c in experiment.transforms]
-
-
-def _takes_chunks(method: Method) -> bool:
-    """Whether the method's own class says so. It then also gets one client at a time, to save memory."""
-    return bool(vars(type(method)).get("_takes_chunks"))
