@@ -26,9 +26,8 @@ run."""
 
 @contextmanager
 def returning_freed_memory(images: int) -> Iterator[None]:
-    """For an owner of many images, new blocks of 8 MiB or more go back to the system as soon as they are freed.
+    """For an owner of many images, new blocks of 1 MiB or more go back to the system as soon as they are freed.
 
-    Smaller ones are reused, because new pages for each `inputs.BLOCK` would double the time of a fit.
     Afterwards malloc works as after `tensors.keep_freed_memory`. Does nothing without glibc.
     """
     if images <= MANY_IMAGES:
@@ -37,7 +36,7 @@ def returning_freed_memory(images: int) -> Iterator[None]:
     mallopt = _of_glibc("mallopt")
     _of_glibc("malloc_trim")(0)  # in a simulation, the merge has left gaps
     mallopt(M_TRIM_THRESHOLD, 62 * MIB)
-    mallopt(M_MMAP_THRESHOLD, 8 * MIB)
+    mallopt(M_MMAP_THRESHOLD, MIB)
     try:
         yield
     finally:

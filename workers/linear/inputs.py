@@ -19,8 +19,12 @@ VARIANCE_FLOOR = 0.1
 MOST_KEPT = 2**28
 """Bytes of standardised features that are kept. More are made anew for each step, which takes twice as long."""
 
-BLOCK = 256
-"""Images that are made at a time. They should fit into the processor's cache."""
+BLOCK_BYTES = 10**6
+"""Features that are made at a time. Blocks of 1 MiB or more would each get new pages (see `freed_memory`), which
+doubles the time of a fit."""
+
+LARGE_BLOCK = 2048
+"""Images in a block that is kept, or that is made only once."""
 
 AXES_FROM, AXES = 512, 256
 """The preconditioner takes so many principal axes, from so many images."""
@@ -68,15 +72,16 @@ class Standardised:
 
     def __init__(self, parts: Sequence[Rows], dim: int) -> None:
         self._parts, self._count = [part for part in parts if len(part)], sum(map(len, parts))
+        self._block = max(1, BLOCK_BYTES // (4 * parts[0].shape[1]))
         is_small = 4 * self._count * parts[0].shape[1] <= MOST_KEPT
-        sums = sum(torch.stack([x.sum(dim=0), x.square().sum(dim=0)]).double() for x in self._unit_blocks(BLOCK))
+        sums = sum(torch.stack([x.sum(dim=0), x.square().sum(dim=0)]).double() for x in self._unit_blocks())
         mean, squares = torch.as_tensor(sums) / self._count
         self.centre, self.scale = mean.float(), standardising((squares - mean.square()).clamp(min=0).float(), dim)
         self._kept: list[torch.Tensor] = []
         if is_small:
-            self._kept = list(self._blocks(8 * BLOCK))
+            self._kept = list(self._blocks(LARGE_BLOCK))
         step = math.ceil(self._count / AXES_FROM)
-        self._axes = axes_of_few(torch.cat([x[::step].clone() for x in self._blocks()]))[-AXES:]
+        self._axes = axes_of_few(torch.cat([x[::step].clone() for x in self._blocks(LARGE_BLOCK)]))[-AXES:]
         self._energies = torch.stack([(x @ self._axes.T).square().sum(dim=0) for x in self._blocks()]).sum(dim=0)
         total = self._count * (self.scale.square() * (squares - mean.square())).sum()
         self._other_energy = float((total - self._energies.sum()).clamp(min=0)) / len(self.scale)
@@ -104,10 +109,11 @@ class Standardised:
         along *= 1 / (self._energies[:, None] * curvature + penalty) - elsewhere
         return torch.cat([elsewhere * weights + _stacked(_as_rows(along) @ self._axes, len(along)), bias], dim=1)
 
-    def _blocks(self, size: int = BLOCK) -> Iterable[torch.Tensor]:
+    def _blocks(self, size: int = 0) -> Iterable[torch.Tensor]:
         return self._kept or (x.sub_(self.centre).mul_(self.scale) for x in self._unit_blocks(size))
 
-    def _unit_blocks(self, size: int) -> Iterable[torch.Tensor]:
+    def _unit_blocks(self, size: int = 0) -> Iterable[torch.Tensor]:
+        size = size or self._block
         return (functional.normalize(x, dim=1) for x in chain(*(in_chunks(part, size) for part in self._parts)))
 
 
