@@ -37,7 +37,7 @@ def note(labels: Sequence[ScoresOfClass]) -> str:
 
 
 def summary(labels: Sequence[ScoresOfClass]) -> Iterator[str]:
-    """Yield a sentence on the thresholds, one on the weakest labels, and a warning of the rarest."""
+    """Yield one sentence on the thresholds, and one on the weakest labels."""
     pairs = [(c.sensitivity.value, c.specificity.value) for c in labels if c.sensitivity and c.specificity]
     if pairs:
         sensitivity, specificity = (percent(fmean(side)) for side in zip(*pairs, strict=True))
@@ -47,11 +47,6 @@ def summary(labels: Sequence[ScoresOfClass]) -> Iterator[str]:
     if len(set(aucs.values())) > 1:
         weakest = list(aucs)[: min(_WEAKEST, len(aucs) - 1)]
         yield Answer(f"lowest AUC of {len(aucs):,} labels: {listed([f'{n} {percent(aucs[n])}' for n in weakest])}")
-    if _has_chosen_thresholds(labels) and (rare := [c.name for c in labels if c.images < _FEW_CASES]):
-        yield (
-            f"fewer than {_FEW_CASES} test images have {listed(rare)}: a threshold from so few cases can be far off, "
-            "so score the model on new images"
-        )
 
 
 def table(labels: Sequence[ScoresOfClass], most: int) -> Rows:
@@ -80,6 +75,9 @@ def failures(report: Report) -> Iterator[str]:
         yield f"no test image is known to have {_named(untested)}"
     if untested := [c.name for c in labels if c.images and not c.auc]:
         yield f"no test image is known to lack {_named(untested)}"
+    rare = [c.name for c in labels if c.auc and c.images < _FEW_CASES and c.name not in (*missed, *guessed)]
+    if rare and _has_chosen_thresholds(labels):
+        yield f"the threshold can be far off, because fewer than {_FEW_CASES} test images have {_named(rare)}"
 
 
 def _never_found(report: Report, labels: Sequence[ScoresOfClass]) -> list[str]:

@@ -113,6 +113,7 @@ NONE, CHANCE = Estimate(value=0, low=0, high=0.1), Estimate(value=0.55, low=0.45
     [
         ({"sensitivity": NONE}, "never finds"),
         ({"auc": CHANCE}, "chance"),
+        ({"images": 2}, "can be far off"),
         ({"images": 0, "auc": None, "sensitivity": None}, "known to have"),
         ({"auc": None, "specificity": None}, "known to lack"),
     ],

@@ -16,7 +16,6 @@ from quorate.schemas.messages import Manifest, to_loop
 from quorate.workers.execution import worker
 from tests.support.crashes import assert_survives_crashes
 from tests.support.findings import FINDINGS, LOGISTIC, Hospitals, draw, write_table
-from tests.support.objectives import command
 from tests.support.site_federation import ledger_of
 from tests.support.small_runs import QUORUM, SLOW
 
@@ -196,12 +195,6 @@ def test_start_from_keeps_a_finding_that_the_new_owners_cannot_teach(columns, st
     assert after[:, 2] == pytest.approx(before[:, 2], abs=1e-4) and abs(after - before).max() > 1e-3
     assert second.details.ranking.labels[2].threshold == first.details.ranking.labels[2].threshold
     assert second.details.ranking.earlier.mean.before > 0.99
-
-
-@pytest.mark.slow
-def test_the_report_warns_of_a_threshold_from_few_cases():
-    quorate.run(simulation(ALL_RECORD, shares=(0.4, 0.4, 0.02), contrast=10) | QUICK, name="rare", verbose=False)
-    assert "fewer than 5 test images have star:" in " ".join(command("report", "rare", "--verbose").lower().split())
 
 
 @pytest.mark.slow

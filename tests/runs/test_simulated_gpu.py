@@ -183,6 +183,9 @@ def test_an_objective_is_learnt_on_a_gpu(objective: str, method: str, table: Pat
     result = run_and_predict(
         scenes_experiment(table, objective) | {k: asked[k] for k in ("device", "model", "method", "rounds")}
     )
+    if method == "logistic":  # its updates report no loss
+        assert result.details.ranking.auc.value > result.details.ranking.zero_shot
+        return
     losses = defaultdict(list)
     for event in map(Event.model_validate_json, (result.folder / "journal.jsonl").read_text().splitlines()):
         if event.event == "accepted":

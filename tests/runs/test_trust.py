@@ -91,7 +91,7 @@ def test_a_video_is_found_although_one_of_its_frames_has_another_label():
 def test_independent_pictures_raise_none_and_a_run_that_may_stop_early_searches_once(monkeypatch):
     draw("images", "independent", 96)
     search, calls = _copy_search.feature_points, []
-    monkeypatch.setattr(_copy_search, "feature_points", lambda x: calls.append(len(x)) or search(x))
+    monkeypatch.setattr(_copy_search, "feature_points", lambda *x: calls.append(sum(map(len, x))) or search(*x))
     copies = run(evaluate={"alone": False, "every": 1, "patience": 5}).details.trust.near_copies
     assert copies.searched > 15 and not copies.is_inflated and calls == [96]
 
@@ -132,7 +132,7 @@ def test_a_search_that_is_late_stops_encoding_the_other_owners(monkeypatch):
     owners, resources = [Mock(images="ab") for _ in range(6)], Mock()
     resources.encode.return_value, resources.features_of.return_value = 0, (MagicMock(), 0)
     with pytest.raises(OutOfTime):
-        list(_copy_search.CopySearch("r", Mock(), resources, owners)._embeddings(owners, until=0))
+        list(_copy_search.CopySearch("r", Mock(dim=4), resources, owners)._embeddings(owners, until=0))
     assert [call.args[1] for call in resources.encode.call_args_list] == [owners[:2]]
 
 
