@@ -123,9 +123,10 @@ def test_impossible_moments_of_the_statistics_are_refused():
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("most_axes", [1024, 30], ids=["all images give axes", "a sample does"])
-def test_an_owner_alone_gains_as_much_from_the_statistics_as_scikit_learn(monkeypatch, most_axes):
-    monkeypatch.setattr(own_model, "_MOST_AXES", most_axes)
+@pytest.mark.parametrize("few", [1024, 30], ids=["all images give axes", "a sample does"])
+def test_an_owner_alone_gains_as_much_from_the_statistics_as_scikit_learn(monkeypatch, few):
+    monkeypatch.setattr(own_model, "_FEW", few)
+    monkeypatch.setattr("quorate.workers.linear.inputs.AXES_FROM", few)
     train, val, test = drawn(400, 2), drawn(130, 9), drawn(3000, 3)
     own = fit_alone(train, val, functional.normalize(setting().texts))
     best = max(accuracy(pooled(train, test, penalty), test) for penalty in (0.3, 0.03, 0.003))
