@@ -3,7 +3,6 @@
 import errno
 import os
 import re
-import resource
 from collections.abc import Iterator
 from math import inf
 from pathlib import Path
@@ -30,6 +29,10 @@ def is_out_of_memory(error: BaseException) -> bool:
 
 def memory_limit() -> float:
     """The bytes of memory of this machine, or the lower limit of this process or its container. Without swap."""
+    try:
+        import resource  # noqa: PLC0415
+    except ImportError:  # Windows has neither this module nor `os.sysconf`
+        return inf
     limits = [resource.getrlimit(kind)[0] for kind in (resource.RLIMIT_DATA, resource.RLIMIT_AS)]
     physical = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
     return min((limit for limit in (physical, *limits, *_cgroup_limits()) if limit > 0), default=inf)

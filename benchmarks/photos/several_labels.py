@@ -51,7 +51,7 @@ class LabelledSet:
     @classmethod
     def read(cls, folder: Path) -> "LabelledSet":
         """Return the set in a folder."""
-        with (folder / "labels.csv").open(newline="") as file:
+        with (folder / "labels.csv").open(newline="", encoding="utf-8") as file:
             rows = [(folder / row["path"], set(row["labels"].split(";")) - {""}) for row in csv.DictReader(file)]
         names = sorted(set().union(*(labels for _, labels in rows)))
         y = np.array([[name in labels for name in names] for _, labels in rows], dtype=np.int8)
@@ -67,7 +67,7 @@ class LabelledSet:
 
 def write_table(data: LabelledSet, y: Labels, inside: Mask) -> None:
     """Write labels.csv: with lists of labels, or if some are unknown with an owner and a column for each label."""
-    with Path("labels.csv").open("w", newline="") as file:
+    with Path("labels.csv").open("w", newline="", encoding="utf-8") as file:
         writer, has_unknown = csv.writer(file), (y == UNKNOWN).any()
         writer.writerow(["path", "owner", *data.names] if has_unknown else ["path", "labels"])
         for i in np.flatnonzero(inside):

@@ -39,7 +39,8 @@ class Checkout:
         _, status, used = os.wait4(process.pid, 0)
         if status:
             sys.exit(f"the run failed; see {self.folder / 'log'}")
-        seconds, report = time.monotonic() - began, json.loads((self.folder / "runs/measured/report.json").read_text())
+        seconds = time.monotonic() - began
+        report = json.loads((self.folder / "runs/measured/report.json").read_text(encoding="utf-8"))
         costs = [f"{used.ru_utime + used.ru_stime:,.0f}", f"{seconds:,.0f}", f"{used.ru_maxrss * 1024 / 1e9:.1f}"]
         accuracies = [f"{100 * report['benefit']['mean'][model]:.1f}" for model in ("joint", "alone")]
         traffic = f"{(report['bytes_up'] + report['bytes_down']) / 1e9:.2f}"
@@ -50,9 +51,9 @@ class Checkout:
         file = self.folder / "experiment.yaml"
         if self._start("init", "data", "--to", file.name, "--force").wait():
             sys.exit(f"init failed; see {self.folder / 'log'}")
-        values = yaml.safe_load(file.read_text())
+        values = yaml.safe_load(file.read_text(encoding="utf-8"))
         values["model"]["backbone"] = {"name": "open_clip", "params": {"weights": str(self.folder / "tower")}}
-        file.write_text(yaml.safe_dump(values))
+        file.write_text(yaml.safe_dump(values), encoding="utf-8")
         return file.name
 
     def _start(self, *words: str) -> subprocess.Popen[bytes]:
@@ -64,7 +65,8 @@ class Checkout:
 
 def _in_own_process(module: str, *words: str) -> str:
     """What a module prints. This process stays small, because a child's peak memory is at least that of its parent."""
-    return subprocess.check_output([sys.executable, "-m", f"benchmarks.scale.{module}", *words], cwd=ROOT, text=True)
+    command = [sys.executable, "-m", f"benchmarks.scale.{module}", *words]
+    return subprocess.check_output(command, cwd=ROOT, encoding="utf-8")
 
 
 def main() -> None:

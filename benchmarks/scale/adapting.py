@@ -40,7 +40,7 @@ def train(folder: Path) -> None:
         "method": "logistic",
         "rounds": {"versions": 3},
     }
-    (folder / "given.yaml").write_text(yaml.safe_dump(experiment))
+    (folder / "given.yaml").write_text(yaml.safe_dump(experiment), encoding="utf-8")
     core_seconds(folder, "run", "given.yaml", "--name", "given")
 
 

@@ -106,7 +106,7 @@ def _write_tower(folder: Path) -> None:
     text = {"context_length": 32, "vocab_size": 49408, "width": 8, "heads": 2, "layers": 1}
     config = {"embed_dim": WIDTH, "vision_cfg": vision, "text_cfg": text}
     folder.mkdir(parents=True, exist_ok=True)
-    (folder / "open_clip_config.json").write_text(json.dumps({"model_cfg": config}))
+    (folder / "open_clip_config.json").write_text(json.dumps({"model_cfg": config}), encoding="utf-8")
     torch.manual_seed(0)
     model = open_clip.CLIP(**config, init_logit_scale=math.log(117))
     save_file(model.state_dict(), folder / "open_clip_model.safetensors")

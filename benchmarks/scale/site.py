@@ -36,9 +36,9 @@ class ColdFederation(Federation):
         self._join(self.sites)
         self._wait_until_idle()
         self.command("init")
-        values = yaml.safe_load((self.folder / EXPERIMENT).read_text())
+        values = yaml.safe_load((self.folder / EXPERIMENT).read_text(encoding="utf-8"))
         values["model"]["backbone"] = made_up.backbone(made_up_set)
-        (self.folder / EXPERIMENT).write_text(yaml.safe_dump(values))
+        (self.folder / EXPERIMENT).write_text(yaml.safe_dump(values), encoding="utf-8")
 
 
 def measure(folder: Path, overrides: list[str]) -> dict[str, str]:
@@ -53,7 +53,7 @@ def measure(folder: Path, overrides: list[str]) -> dict[str, str]:
         if watcher.process.wait():
             raise SystemExit(watcher.ended())
         seconds, peak = time.monotonic() - began, max(map(_peak_bytes, signals.processes_of(site)))
-    report = json.loads((federation.folder / "runs" / run / "report.json").read_text())
+    report = json.loads((federation.folder / "runs" / run / "report.json").read_text(encoding="utf-8"))
     longest = max(_done_tasks(site.log), key=lambda task: task["seconds"])
     return {
         "wall time": f"{seconds:,.0f} s",
@@ -76,11 +76,11 @@ def _outcome(report: dict[str, Any]) -> dict[str, str]:
 
 
 def _done_tasks(log: Path) -> list[dict[str, Any]]:
-    return [json.loads(line) for line in log.read_text().splitlines() if '"event": "task done"' in line]
+    return [json.loads(line) for line in log.read_text(encoding="utf-8").splitlines() if '"event": "task done"' in line]
 
 
 def _peak_bytes(pid: int) -> int:
-    found = re.search(r"VmHWM:\s*(\d+) kB", Path(f"/proc/{pid}/status").read_text())
+    found = re.search(r"VmHWM:\s*(\d+) kB", Path(f"/proc/{pid}/status").read_text(encoding="utf-8"))
     return 1024 * int(found[1]) if found else 0
 
 
