@@ -85,6 +85,16 @@ def test_a_worker_logs_done_total_and_time_left(tmp_path: Path, monkeypatch: pyt
     assert said[-1]["left_s"] == 0
 
 
+def test_filling_the_cache_holds_no_more_than_the_features_in_float16(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    data, held = experiment(paint(tmp_path / "images", per_class=1)).data, list[int]()
+    assert data is not None
+    monkeypatch.setattr(features, "Encoded", lambda rows, _: held.append(rows.nbytes))
+    CacheFiller().fill(Features(TOY, tmp_path), read_owners(data, seed=0, cache=tmp_path), deadline_s=10**6)
+    assert held == [9 * TOY.dim * 2]
+
+
 def test_the_estimate_is_for_the_images_that_are_not_cached(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     clock = SimpleNamespace(now=0.0, monotonic=lambda: clock.now)
 

@@ -35,7 +35,7 @@ class Need:
         if self.of_captions:
             caption_rows([texts for owner in self.owners for texts in owner.images.texts][start:], self.features)
         else:
-            self.features.images(PathList(*(owner.images.paths for owner in self.owners))[start:])
+            self.features.images(PathList(*(owner.images.paths for owner in self.owners))[start:], half=True)
 
 
 def needs_of(task: Task, method: Method, resources: Resources) -> list[Need]:
