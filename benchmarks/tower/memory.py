@@ -30,8 +30,8 @@ from quorate.workers.data.features import Features
 
 def peak(): return resource.getrusage(resource.RUSAGE_SELF).ru_maxrss
 
-def images(self, paths, encode=Features.images):
-    encoded = encode(self, paths)
+def images(self, paths, encode=Features.images, **options):
+    encoded = encode(self, paths, **options)
     peaks.append(peak())
     return encoded
 

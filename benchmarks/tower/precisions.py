@@ -110,9 +110,9 @@ def _trained(experiment: dict[str, Any], rows: Table) -> quorate.Result:
     """A run in which these features stand for those of the folder `images`."""
     encode, known = Features.images, {Path("images", file).resolve(): row for file, row in rows.items()}
 
-    def images(self: Features, paths: Sequence[Path]) -> Encoded:
+    def images(self: Features, paths: Sequence[Path], *, half: bool = False) -> Encoded:
         if not known or not paths or Path.cwd() / "images" not in paths[0].resolve().parents:
-            return encode(self, paths)
+            return encode(self, paths, half=half)
         return Encoded(_rows(known, [path.resolve() for path in paths]), 0)
 
     with patch.object(Features, "images", images):
