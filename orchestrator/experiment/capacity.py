@@ -1,31 +1,26 @@
 """Compares the estimate of a run with what this machine and the key holder can take, before anything is encoded."""
 
-import os
 import shutil
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
-from pathlib import Path
 
 from quorate.infra import memory
 from quorate.infra.settings import Settings, folder
 from quorate.orchestrator.experiment import fold_rules, starting_model
-from quorate.orchestrator.experiment.estimate import (
-    Estimate,
-    Shapes,
-    Tower,
-    estimate,
-    rounded,
-    sent_bytes,
-    works_on_features,
-)
+from quorate.orchestrator.experiment.estimate import Estimate, Shapes, Tower, estimate, sent_bytes
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment
 from quorate.workers.data.owners import Owners
+from quorate.workers.execution.footprint import (
+    CLEARLY,
+    CLOSE,
+    memory_with_swap,
+    nearest_folder,
+    rounded,
+    works_on_features,
+)
 from quorate.workers.execution.site_result import split_of
-
-CLEARLY, CLOSE = 1.5, 0.9
-"""A run is refused if it needs more than the first multiple of what there is, and warned of above the second."""
 
 
 @dataclass
@@ -91,7 +86,7 @@ def _check_memory(needs: Estimate, experiment: Experiment, fit: Fit) -> None:
     if needs.memory > CLOSE * (limit := memory.memory_limit()):
         message = f"the run needs about {rounded(needs.memory)} of memory, and this machine allows {rounded(limit)}"
         cure = f"{_cheaper(experiment) or 'use fewer images'}, or use a machine with more memory"
-        fit.add(message, cure, is_clear=needs.memory - needs.backbone > CLEARLY * (limit + memory.swap_bytes()))
+        fit.add(message, cure, is_clear=needs.memory - needs.backbone > CLEARLY * memory_with_swap())
 
 
 def _check_disk(needs: Estimate, experiment: Experiment, environment: Settings, fit: Fit) -> None:
@@ -99,7 +94,7 @@ def _check_disk(needs: Estimate, experiment: Experiment, environment: Settings, 
     store = folder(environment.blobs) if environment.blobs.startswith("file:") else None
     stored = needs.store + needs.private
     with suppress(OSError):
-        cache_disk, store_disk = _existing(environment.cache), store and _existing(store)
+        cache_disk, store_disk = nearest_folder(environment.cache), store and nearest_folder(store)
         is_shared = store_disk and store_disk.stat().st_dev == cache_disk.stat().st_dev
         places = [] if is_shared else [(cache_disk, "QUORATE_CACHE", needs.cache, 0.0)]
         if store_disk:
@@ -112,9 +107,3 @@ def _check_disk(needs: Estimate, experiment: Experiment, environment: Settings, 
                 )
                 cures = filter(None, (_cheaper(experiment), "make room", f"or set {variable} to a larger disk"))
                 fit.add(message, ", ".join(cures), is_clear=certain > CLEARLY * usage.free)
-
-
-def _existing(path: Path) -> Path:
-    """The folder, or the nearest one above it that exists."""
-    path = path.absolute()
-    return next(place for place in (path, *path.parents) if os.path.isdir(place))

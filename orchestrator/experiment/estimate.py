@@ -12,36 +12,39 @@ import torch
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.storage.commits import KEEP_EVERY
 from quorate.schemas.messages import Split
+from quorate.workers.execution.footprint import (
+    CACHE_OVERHEAD,
+    PROGRAM,
+    WEIGHT_COPIES,
+    copied_bytes,
+    feature_bytes,
+    held_bytes,
+    rounded,
+    weights_bytes,
+)
+from quorate.workers.execution.footprint import CHUNKS as CHUNKS  # noqa: PLC0414
+from quorate.workers.execution.footprint import FEATURE_COPIES as FEATURE_COPIES  # noqa: PLC0414
+from quorate.workers.execution.footprint import PER_IMAGE as PER_IMAGE  # noqa: PLC0414
+from quorate.workers.execution.footprint import works_on_features as works_on_features  # noqa: PLC0414
 from quorate.workers.execution.private_state import KEPT_VERSIONS
 from quorate.workers.inference._familiar import BLANK, MOST_DIRECTIONS
 from quorate.workers.lasting_threads import threads_for
 from quorate.workers.linear.admm import PRODUCTS
 from quorate.workers.linear.model_tensors import ModelTensors
 from quorate.workers.method import Method, State
-from quorate.workers.models._clip import Clip
 from quorate.workers.models._inner_blocks import inner_blocks
 from quorate.workers.privacy.fixed_point import PLACES
 from quorate.workers.setting import Setting
 from quorate.workers.tensors import generator, size
 
-PROGRAM = 750e6
-"""Memory of Python with torch and open_clip."""
-WEIGHT_COPIES = 1.5
-"""Memory of a backbone that has encoded images, as a multiple of its file."""
-PER_IMAGE = 2000
-"""Memory for an image's path, hash, label and scores."""
-FEATURE_COPIES, CHUNKS = 6, 400e6
-"""Working copies of one owner's features in float32, and the most that they take with `logistic`."""
 PER_THREAD = 100e6
-"""What a further thread takes besides those copies."""
+"""What a further thread takes besides its working copies of features."""
 TARGET_COPIES = 3
 """How often an owner's targets are in memory during its step."""
 OWNER_COPIES, SERVER_COPIES = 8, 20
 """Memory for making an update and for merging a round, as multiples of the first update in float32."""
 KEPT_UPDATES = 512 * 2**20
 """The most bytes of updates that the loop keeps until it merges them."""
-CACHE_OVERHEAD = 1.2
-"""The size of the cache, as a multiple of its features."""
 OUTLINE_ROWS = 1 + MOST_DIRECTIONS + len(BLANK)
 """Features in a model's outline of its training images, which only a worker with the backbone can make."""
 TYPICAL_ROUNDS = 6
@@ -60,7 +63,7 @@ class Tower:
     def of(cls, plan: Plan) -> Self:
         """That of a plan, whose weights are on this machine. Raises ConfigError."""
         backbone = plan.backbone
-        weights = backbone.checkpoint.weights.stat().st_size if isinstance(backbone, Clip) else 0
+        weights = weights_bytes(backbone)
         return cls(
             backbone.dim, inner_blocks(backbone).statistics if plan.experiment.model.inner_blocks else (), weights
         )
@@ -140,11 +143,6 @@ class Estimate:
         return f"{needs}; traffic is {total.removesuffix('s')}" if self.rounds else needs
 
 
-def works_on_features(method: Method) -> bool:
-    """Whether there is an estimate for a method. The memory for training inside a tower does not follow from shapes."""
-    return method.traits.cached and not (method.learns_words or method.traits.mixed)
-
-
 def tower_at_sites(plan: Plan, state: State) -> Tower:
     """The backbone of a run with sites, as far as version 0 shows it."""
     tower = SIGLIP_TOWER if plan.backbone.is_slow else Tower(SIGLIP_TOWER.dim)
@@ -169,9 +167,9 @@ def estimate(plan: Plan, shapes: Shapes, tower: Tower, machines: Sequence[Sequen
     models = 3 + rounds // KEEP_EVERY + min(rounds, experiment.rounds.max_staleness, 2)
     sums = 2 * 2 * shapes.first if plan.method.traits.incremental else 0  # of two versions, in float64
     return Estimate(
-        memory=PROGRAM + backbone + images * (2 * width + PER_IMAGE) + _step(plan, shapes, width, here) + merging,
+        memory=PROGRAM + backbone + held_bytes(images, width) + _step(plan, shapes, width, here) + merging,
         backbone=backbone,
-        cache=CACHE_OVERHEAD * 2 * width * images,
+        cache=CACHE_OVERHEAD * feature_bytes(images, width),
         private=versions * shapes.targets * sum(split.train for split in here),
         store=models * shapes.model + sums + asked * first,
         up=updates * later + min(owners, updates) * (first - later),
@@ -191,13 +189,6 @@ def sent_bytes(plan: Plan, raw: int) -> int:
     return raw * size(plan.codec.encode(sample, generator(0, "estimate"))) // size(sample)
 
 
-def rounded(count: float) -> str:
-    """Bytes with two significant digits, e.g. `130 MB`."""
-    count = float(f"{count:.2g}")
-    unit, factor = next((u for u in (("TB", 1e12), ("GB", 1e9), ("MB", 1e6)) if count >= u[1]), ("kB", 1e3))
-    return f"{count / factor:g} {unit}"
-
-
 def _rounds(plan: Plan) -> int:
     settles = plan.experiment.rounds.tolerance and type(plan.method).model_change is not Method.model_change
     return min(plan.versions, TYPICAL_ROUNDS) if settles else plan.versions
@@ -207,8 +198,7 @@ def _step(plan: Plan, shapes: Shapes, width: int, owners: Sequence[Split]) -> fl
     """The memory for the work of the largest owner, and for fitting several own models at a time."""
     train = [split.train for split in owners]
     largest = sum(train) if plan.method.traits.pools else max(train, default=0)
-    copies = FEATURE_COPIES * 4 * width * largest
-    features = min(copies, CHUNKS) if shapes.targets else copies
+    features = copied_bytes(largest, width, in_chunks=bool(shapes.targets))
     threads = threads_for(max((split.images for split in owners), default=0), torch.get_num_threads())
     more = min(threads, len(owners)) - 1 if plan.experiment.evaluate.alone and owners else 0
     own_models = more * (features + PER_THREAD)

@@ -52,6 +52,7 @@ from quorate.workers.execution.needed_features import needs_of
 from quorate.workers.execution.private_state import PrivateBlobs, PrivateFiles, PrivateStore
 from quorate.workers.execution.resources import Resources
 from quorate.workers.execution.site import Site, recorded_by_client, shared_domains
+from quorate.workers.execution.site_capacity import check_capacity
 from quorate.workers.execution.site_result import keep_result, split_of
 from quorate.workers.governance.black_box_queries import queries_announced_to
 from quorate.workers.governance.gate import Gate
@@ -300,6 +301,7 @@ class Worker:
         if self._gate:
             training = [name for name, owner in owners.clients.items() if len(owner.parts.train)]
             self._gate.admit_owners((owners.clients | owners.held_out).values(), training)
+            check_capacity(experiment, owners, self._resources)
         with self._encoding_in_time(task):
             encode_before_joining(task, owners, self._resources)
         has_labels = experiment.objective == "multi_label" and _is_since(sender, 19)
