@@ -285,7 +285,9 @@ def test_a_site_that_does_not_know_tuning_images_takes_part_and_keeps_its_folds(
         return read(resources, ref)
 
     monkeypatch.setattr(Resources, "read_setting", as_in_0_18)
-    report = Federation(tmp_path).run(evaluate={"alone": False, "tuning_images": 512}, **AT_SITES).report
+    outcome = Federation(tmp_path).run(evaluate={"alone": False, "tuning_images": 512}, **AT_SITES)
+    report, notes = outcome.report, [event.facts["text"] for event in outcome.events if event.event == "noted"]
+    assert "own models are tuned on all images: south must be upgraded for evaluate.tuning_images" in notes
     assert report.cross_validated and set(report.ledger) == {"north", "south"} and not report.warnings
 
 
