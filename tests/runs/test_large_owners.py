@@ -127,6 +127,19 @@ def test_the_own_model_of_many_images_is_the_regression_that_few_would_get(monke
     assert (fit_alone(train, val, zero_shot).head(new).softmax(dim=1) - exact).abs().max() < 0.01
 
 
+@pytest.mark.parametrize("form", [lambda x: x, dense], ids=["float16", "float32"])
+def test_features_that_are_read_in_each_step_give_the_products_of_kept_ones(monkeypatch, form):
+    train, val = stored(300, 1).x, stored(70, 2).x
+    train.stored[train.rows[5], DIM:] = 0  # parts without a length
+    monkeypatch.setattr(inputs, "BLOCK_BYTES", 2000)
+    kept = inputs.Standardised([form(train), form(val)], DIM)
+    monkeypatch.setattr(inputs, "MOST_KEPT", 0)
+    streamed = inputs.Standardised([form(train), form(val)], DIM)
+    w, errors = (torch.randn(2, rows, CLASSES, generator=generator(5)) for rows in (train.shape[1] + 1, 370))
+    assert torch.allclose(streamed.times(w), kept.times(w), atol=1e-4)
+    assert torch.allclose(streamed.transposed_times(errors), kept.transposed_times(errors), atol=1e-4)
+
+
 def test_tuning_on_a_sample_fits_fewer_models_on_all_images_and_is_as_accurate(monkeypatch):
     train, val, new = stored(1500, 1), stored(500, 2), as_tensor(stored(4000, 3))
     solve, fitted = own_model._solve, []

@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from itertools import accumulate, pairwise
-from typing import Self
+from typing import Self, cast
 
 import torch
 from torch.nn import functional
@@ -69,6 +69,14 @@ def parts_of(x: Rows, widths: Sequence[int]) -> list[Rows]:
     if not isinstance(x, HalfFeatures):
         return [x[:, some] for some in columns]
     return [replace(x, stored=x.stored[:, some], unit_parts=x.unit_parts[i : i + 1]) for i, some in enumerate(columns)]
+
+
+def stored_parts(x: Rows) -> list[Rows]:
+    """Return the parts that are scaled to length 1, without that scaling and without a copy; none if there are none."""
+    if not isinstance(x, HalfFeatures) or not x.unit_parts:
+        return []
+    parts = cast(list[HalfFeatures], parts_of(x, x.unit_parts))
+    return [replace(part, unit_parts=()) for part in parts]
 
 
 def embedding(x: Rows, dim: int) -> Rows:

@@ -64,7 +64,7 @@ class Head:
     def __call__(self, x: torch.Tensor) -> torch.Tensor:
         """Raw features (N, D) -> scores (..., N, K)."""
         if not torch.is_tensor(x):  # HalfFeatures
-            return torch.cat([self(rows) for rows in in_chunks(x)], dim=-2)
+            return torch.cat(list(map(self, in_chunks(x))), dim=-2)  # a loop would hold two chunks
         if self.weight.dim() == 2:
             return functional.normalize(x, dim=1) @ self.weight.mT + self.bias.unsqueeze(-2)
         scores = Head(self.weight.flatten(0, 1), self.bias.flatten())(x)  # one product is much faster
