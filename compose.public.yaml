@@ -32,6 +32,9 @@ services:
       gateway: {condition: service_healthy}
     restart: unless-stopped
 
+  flower:
+    volumes: ["submitted:/app/.quorate:ro"]
+
   # Sites do the work, on their own images, and runs are submitted.
   worker: &unused
     deploy:

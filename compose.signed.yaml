@@ -37,6 +37,12 @@ services:
     tmpfs: [/tmp]
     restart: unless-stopped
 
+  # The live page lists the sites of the keyring.
+  flower:
+    environment:
+      QUORATE_KEYS: /keys
+    volumes: ["keys:/keys:ro"]
+
   # Has the key of the pool and no other.
   worker:
     environment:

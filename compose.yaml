@@ -27,6 +27,14 @@ x-broker: &broker
   QUORATE_REDIS_PASSWORD_FILE: /secrets/redis/password
   QUORATE_REDIS_PASSWORD: &redis-password ${REDIS_PASSWORD:-}
 
+# The object store, with the key that may do everything in it.
+x-store: &store
+  QUORATE_BLOBS: http://minio:9000/quorate
+  QUORATE_S3_ACCESS_KEY_FILE: /secrets/s3/access-key
+  QUORATE_S3_ACCESS_KEY: &s3-access-key ${S3_ACCESS_KEY:-}
+  QUORATE_S3_SECRET_KEY_FILE: /secrets/s3/password
+  QUORATE_S3_SECRET_KEY: &s3-password ${S3_PASSWORD:-}
+
 # How a published model is downloaded. Variables that the host has not set stay unset.
 x-download: &download
   HTTPS_PROXY:
@@ -44,8 +52,8 @@ services:
     <<: *quorate
     environment:
       REDIS_PASSWORD: *redis-password
-      S3_ACCESS_KEY: &s3-access-key ${S3_ACCESS_KEY:-}
-      S3_PASSWORD: &s3-password ${S3_PASSWORD:-}
+      S3_ACCESS_KEY: *s3-access-key
+      S3_PASSWORD: *s3-password
       FLOWER_PASSWORD: &flower-password ${FLOWER_PASSWORD:-}
       GRAFANA_PASSWORD: ${GRAFANA_PASSWORD:-}
     command:
@@ -53,7 +61,8 @@ services:
       - -c
       - |
         set -e
-        test -w /secrets/redis || { echo "The image is older than compose.yaml. Run: docker compose up --build"; exit 2; }
+        quorate --help | grep -q '^ *flower ' ||
+          { echo "The image is older than compose.yaml. Run: docker compose up --build"; exit 2; }
         keep() { # keep FILE GIVEN_VALUE RANDOM_BYTES
           if [ -z "$$2" ] && [ -s "/secrets/$$1" ]; then return; fi
           value=$${2:-$$(python -c "import secrets; print(secrets.token_hex($$3))")}
@@ -226,12 +235,7 @@ services:
       - sh
       - ${EXPERIMENT:-${DATA:+/proposed/experiment.yaml}}
     environment:
-      <<: *broker
-      QUORATE_BLOBS: http://minio:9000/quorate
-      QUORATE_S3_ACCESS_KEY_FILE: /secrets/s3/access-key
-      QUORATE_S3_ACCESS_KEY: *s3-access-key
-      QUORATE_S3_SECRET_KEY_FILE: /secrets/s3/password
-      QUORATE_S3_SECRET_KEY: *s3-password
+      <<: [*broker, *store]
       QUORATE_METRICS: "0.0.0.0:9464" # for the profile `metrics`; not published
       QUORATE_KEY_HOLDER: ${KEY_HOLDER:-http://key-holder:7460}
     networks: [default, key-holder]
@@ -273,6 +277,7 @@ services:
     depends_on:
       orchestrator: {condition: service_started}
 
+  # Celery Flower and the live page, which reads the runs from the store and from their folders.
   flower:
     <<: *quorate
     # The log shows the password only if the user has not chosen it, at this start or an earlier one.
@@ -284,18 +289,23 @@ services:
         password=$$(cat /secrets/flower/password)
         if [ -e /secrets/flower/chosen ]; then shown="as you set it in FLOWER_PASSWORD"; else shown=$$password; fi
         echo "Celery Flower: http://127.0.0.1:${FLOWER_PORT:-5555}  user ops, password $$shown"
-        FLOWER_BASIC_AUTH="ops:$$password" exec celery -A quorate.infra.celery_app flower
+        echo "Live page:     http://127.0.0.1:${FLOWER_PORT:-5555}/federation"
+        FLOWER_BASIC_AUTH="ops:$$password" exec quorate flower
     environment:
-      <<: *broker
+      <<: [*broker, *store]
       CHOSEN_PASSWORD: *flower-password # only so that Compose restarts it
-      FLOWER_READ_ONLY: "true"
-      FLOWER_TASKS_COLUMNS: args,state,received,runtime,worker,uuid,exception # args: `v7 client-3 train`
+      FLOWER_ADDRESS: 0.0.0.0
       FLOWER_PERSISTENT: "true"
       FLOWER_DB: /flower/flower
       FLOWER_STATE_SAVE_INTERVAL: "10000" # ms
       FLOWER_PURGE_OFFLINE_WORKERS: "600" # s
       FLOWER_MAX_TASKS: "20000"
-    volumes: ["flower:/flower", "flower-secret:/secrets/flower:ro", "redis-secret:/secrets/redis:ro"]
+    volumes:
+      - flower:/flower
+      - runs:/app/runs:ro
+      - flower-secret:/secrets/flower:ro
+      - redis-secret:/secrets/redis:ro
+      - s3-secret:/secrets/s3:ro
     ports: ["127.0.0.1:${FLOWER_PORT:-5555}:5555"]
     depends_on:
       volumes: {condition: service_completed_successfully}

@@ -19,6 +19,8 @@ LARGEST = 256_000
 LONGEST_S = LONGEST_TASK_S
 """The longest deadline of a task: after six hours without an acknowledgement the broker delivers it again."""
 
+ORCHESTRATOR = "orchestrator"
+"""The sender of the events that tell monitors of a lost task. The names of workers have an @."""
 
 LONGEST_CAUSE = 300
 """Characters of a cause that monitors get."""

@@ -4,20 +4,23 @@ Monitors see a label instead of the task, which contains grants.
 """
 
 import math
+from contextlib import suppress
 
-from kombu.exceptions import OperationalError
+from kombu.exceptions import KombuError, OperationalError
+from redis import RedisError
 
 from quorate import __version__
 from quorate.infra.access.keyring import LiveKeyring
 from quorate.infra.access.signatures import POOL
-from quorate.infra.bus import KEYS, LARGEST, LONGEST_S, celery_id, queue
+from quorate.infra.bus import KEYS, LARGEST, LONGEST_S, ORCHESTRATOR, celery_id, queue
 from quorate.infra.celery_app import TASK, App, make_app
 from quorate.infra.clock import Clock
 from quorate.infra.redis_state import PASSWORD, client, is_permanent, store_errors
 from quorate.infra.tls import _RENEW, HINT, _is_out_of_date, certificate_error
 from quorate.schemas.errors import BusError, ConfigError, SettingsError, StoreError
-from quorate.schemas.messages import STARTING, Task, TaskReference
+from quorate.schemas.messages import STARTING, Task, TaskReference, task_label
 from quorate.schemas.rounds import stretched
+from quorate.schemas.run_records import OpenTask
 
 SENDER = __version__
 """Tells workers which fields this loop understands (see `to_loop`)."""
@@ -83,6 +86,16 @@ class CeleryBus:
                 message = f"{task.task_id}: the broker refuses it: {str(e)[:200]}"
                 raise StoreError(message, hint="may this user of QUORATE_BUS write there?") from e
             raise BusError(f"{task.task_id}: unknown whether it was published: {type(e).__name__}") from e
+
+    def report_lost(self, run: str, task: OpenTask, cause: str) -> None:
+        """Tell monitors that the run has given up an attempt. Its worker cannot, or has never seen it."""
+        if not task.sent:
+            return
+        site = f"{task.site}:" if self.keys and task.site else ""  # as the relay names it
+        fields = {"name": TASK, "args": task_label(task.base, task.clients, task.kind), "kwargs": "{}"}
+        fields |= {"uuid": site + celery_id(run, task.task_id, task.attempt), "exception": f"lost: {cause}"}
+        with suppress(KombuError, RedisError, OSError), self._app.events.default_dispatcher(ORCHESTRATOR) as events:
+            events.send("task-failed", **fields)
 
     def backlog(self, site: str | None) -> int:
         """As Bus: the messages in the queue, without those that a worker has taken and not acknowledged."""

@@ -17,7 +17,7 @@ from redis.retry import Retry
 from quorate.infra.proxy import proxy_error
 from quorate.infra.redis_connections import PROXIED
 from quorate.infra.server_readiness import Notify, ignore, wait_until_ready
-from quorate.infra.state import Answer
+from quorate.infra.state import WAITING, Answer
 from quorate.infra.tls import _RENEW, HINT, _is_out_of_date, certificate_error
 from quorate.schemas.errors import SettingsError, StoreError, StoreUnavailable
 
@@ -211,7 +211,7 @@ class RedisState:
     def forget(self, run: str) -> None:
         """As StateStore."""
         with store_errors("forget"):
-            self._redis.delete(key(run, "value"), key(run, "flags"))
+            self._redis.delete(key(run, "value"), key(run, "flags"), key(run, "beat", WAITING))
 
     def beat(self, run: str, attempt_id: str, ttl_s: float, note: str = "") -> None:
         """As StateStore."""

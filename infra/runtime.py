@@ -20,6 +20,7 @@ from quorate.infra.settings import Settings, current_worker_key, folder
 from quorate.infra.state import FileState, StateStore
 from quorate.infra.stream import FileStream, Stream, StreamWriter
 from quorate.schemas.errors import SettingsError
+from quorate.schemas.run_records import OpenTask
 
 WorkerFactory = Callable[[Stream, StateStore], Callable[[str], None]]
 """Makes the function that executes tasks in this process."""
@@ -30,6 +31,7 @@ class Runtime:
     """The stores and the bus of a run. Its clock is `bus.clock`. store: what messages call the object store.
 
     key_holder: its URL, for secure aggregation. A run in one process plays it itself, in a folder (`file:`).
+    report_lost: tells Celery's monitors that a run has given up an attempt at a task, and why.
     """
 
     blobs: BlobStore
@@ -38,6 +40,7 @@ class Runtime:
     bus: Bus
     store: str = "the object store"
     key_holder: str = ""
+    report_lost: Callable[[str, OpenTask, str], None] = lambda run, task, cause: None
 
 
 class CheckedStore:
@@ -84,7 +87,7 @@ def connect(settings: Settings, make_worker: WorkerFactory | None = None, notify
     celery = CeleryBus(settings.bus_url, clock, keys)
     for warning in {eviction_warning(settings.state_url), eviction_warning(settings.bus_url)} - {""}:
         notify(warning)
-    return Runtime(blobs, redis_state, redis_stream, celery, store=settings.blobs, key_holder=settings.key_holder)
+    return Runtime(blobs, redis_state, redis_stream, celery, settings.blobs, settings.key_holder, celery.report_lost)
 
 
 def connect_blobs(settings: Settings, notify: Notify = ignore) -> BlobStore:

@@ -21,6 +21,9 @@ Answer = Literal["mine", "missing", "taken"]
 LONGEST = 16 * 2**20
 """Bytes that are read at most, of a value or an owner's name."""
 
+WAITING = "@waiting"
+"""The id of the heartbeat in whose note a loop says for whom it waits. No attempt has an @ in its id."""
+
 
 def claim_name(site: str) -> str:
     """The name under which a worker holds the lease on its site. No run has an @ in its name."""
@@ -57,7 +60,7 @@ class StateStore(Protocol):
         """Whether the flag is set."""
 
     def forget(self, run: str) -> None:
-        """Remove the value and the flags of a run that has ended."""
+        """Remove the value, the flags and the note WAITING of a run that has ended."""
 
     def beat(self, run: str, attempt_id: str, ttl_s: float, note: str = "") -> None:
         """A heartbeat: a worker is working on this attempt at a task. It is valid for `ttl_s` seconds."""

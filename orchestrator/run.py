@@ -6,6 +6,7 @@ import socket
 import time
 from collections.abc import Callable
 from dataclasses import replace
+from functools import partial
 from typing import Literal
 
 import structlog
@@ -29,6 +30,7 @@ from quorate.orchestrator.storage.lease import Lease, LeasedBlobs
 from quorate.orchestrator.storage.migration import migrated
 from quorate.orchestrator.storage.outages import TRANSIENT, Backoff, with_retries
 from quorate.orchestrator.storage.run_folder import Outcome, Version
+from quorate.orchestrator.storage.waiting import save_waiting
 from quorate.schemas.base import canonical
 from quorate.schemas.decisions import ON_REQUEST, SETTLED
 from quorate.schemas.errors import (
@@ -75,7 +77,7 @@ def execute(
     reopen: go on although the run has failed for lack of sites, and ask those again that have refused.
     """
     lease = Lease(run, f"{socket.gethostname()}-{os.getpid()}-{os.urandom(4).hex()}", runtime.state)
-    backoff, broadcast = Backoff(lease, patience_s), Broadcast(watch)
+    backoff, broadcast = Backoff(lease, patience_s), Broadcast(watch, partial(save_waiting, runtime.state, run))
     stream = CheckedStore(runtime.stream, lease.touch, "append", "trim", "delete")
     owned = replace(runtime, blobs=LeasedBlobs(runtime.blobs, lease), stream=stream)
     try:
@@ -262,6 +264,10 @@ def _run_to_end(
     stored = commits.put_journal(number, journal.events)
     final = Final(run=commits.run, status=status, reason=reason, code=code, version=number, journal=stored, best=best)
     commits.finish(final.model_copy(update={"setting": loop.versions.last_setting if loop else None}))
+    tasks = loop.state if loop else start.tasks
+    for task in tasks.unanswered():
+        if task.site in tasks.offline:
+            runtime.report_lost(commits.run, task, "the site is offline")
 
 
 def _grown(experiment: Experiment) -> dict[str, object]:

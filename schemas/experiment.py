@@ -285,6 +285,10 @@ class Experiment(Frozen):
         """The experiment with this value for `use_all_labels`."""
         return self.model_copy(update={"use_all_labels": uses_all})
 
+    def with_tuning_images(self, images: int | None) -> Self:
+        """The experiment with this value for `evaluate.tuning_images`."""
+        return self.model_copy(update={"evaluate": self.evaluate.model_copy(update={"tuning_images": images})})
+
     @field_serializer("evaluate", mode="wrap")
     def _keep_no_thresholds(self, evaluate: Evaluate, serialise: SerializerFunctionWrapHandler) -> object:
         """Without the key, a file that is read again would get that default."""

@@ -6,6 +6,7 @@ that an older Quorate accepts the message.
 
 import operator
 import re
+from collections.abc import Sequence
 from typing import Annotated, Any, Literal
 
 from pydantic import BaseModel, Field, SecretStr, StringConstraints, ValidationError, field_serializer
@@ -158,9 +159,13 @@ class Task(Header):
     @property
     def label(self) -> str:
         """The task as shown in the Celery monitor, e.g. `v7 client-3 train`."""
-        client = self.clients[0].client if self.clients else "all"
-        more = f"+{len(self.clients) - 1}" if len(self.clients) > 1 else ""
-        return f"v{self.base} {client}{more} {self.kind}"
+        return task_label(self.base, [slot.client for slot in self.clients], self.kind)
+
+
+def task_label(base: int, clients: Sequence[str], kind: Kind) -> str:
+    """As `Task.label`."""
+    more = f"+{len(clients) - 1}" if len(clients) > 1 else ""
+    return f"v{base} {clients[0] if clients else 'all'}{more} {kind}"
 
 
 class TaskReference(Header):

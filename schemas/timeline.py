@@ -7,6 +7,7 @@ from pydantic import Field, NonNegativeInt
 
 from quorate.schemas.base import Frozen, Name
 from quorate.schemas.class_scores import OptionalShare
+from quorate.schemas.events import WaitingEvent
 from quorate.schemas.messages import ALL
 from quorate.schemas.report import Report
 
@@ -36,6 +37,7 @@ class Resending(Frozen):
     task: str
     attempt: int
     reason: str
+    clients: tuple[Name, ...] = Field(default=(), exclude=True, description="whom it asks to train")
 
 
 class TimelineRound(Frozen):
@@ -58,6 +60,9 @@ class TimelineRound(Frozen):
     counted: tuple[Name, ...] = ()
     late: tuple[LateUpdate, ...] = ()
     without: tuple[Name, ...] = ()
+    working: tuple[Name, ...] = Field(
+        default=(), exclude_if=operator.not_, description="in the open round, those of `without` that have begun"
+    )
     rejected: tuple[MissingUpdate, ...] = ()
     lost: tuple[MissingUpdate, ...] = ()
     resent: tuple[Resending, ...] = ()
@@ -109,3 +114,12 @@ class RunTimeline(Frozen):
     rounds: tuple[TimelineRound, ...] = ()
     open: TimelineRound | None = Field(default=None, description="the open round; of a failed run, its last one")
     report: Report | None = None
+    participants: dict[Name, str] = Field(
+        default={}, exclude=True, description="the site of each owner, and the sites that have no owner yet"
+    )
+    waiting: WaitingEvent | None = Field(default=None, exclude=True, description="for whom its loop waits now")
+
+    @property
+    def has_ended(self) -> bool:
+        """Whether it has finished, has failed or was cancelled."""
+        return self.status not in ("running", "unfinished")

@@ -1,4 +1,4 @@
-"""Starts Celery Flower on loopback, read-only and with a password."""
+"""Starts Celery Flower and the live page on loopback, read-only and with a password."""
 
 import contextlib
 import errno
@@ -19,13 +19,12 @@ USER, PORT = "ops", 5555
 OPTIONS = (
     "--address=127.0.0.1", "--read_only=True", "--persistent=True", "--state_save_interval=10000",
     "--purge_offline_workers=600", "--max_tasks=20000", "--logging=info",
-    "--tasks_columns=args,state,received,runtime,worker,uuid,exception",  # args: `v7 client-3 train`
     f"--conf={os.devnull}",  # a flowerconfig.py in the current folder could remove the password
 )  # fmt: skip
 
 
 class Flower:
-    """One Flower with its log and database in a folder. env: the settings of the bus. fds: files that it inherits."""
+    """One Flower with its log and database in a folder. env: the settings of the loop. fds: files it inherits."""
 
     def __init__(
         self, folder: Path, env: Mapping[str, str], fds: Sequence[int] = (), port: int = PORT, password: str = ""
@@ -62,7 +61,7 @@ class Flower:
 
     def _start(self, port: int) -> Child:
         (self.folder / "flower.log").unlink(missing_ok=True)  # an old address must not count
-        command = [sys.executable, "-m", "celery", "-A", "quorate.infra.celery_app", "flower", *OPTIONS]
+        command = [sys.executable, "-m", "quorate", "flower", *OPTIONS]
         command += [f"--db={self.folder / 'flower'}"]
         own = {
             "FLOWER_BASIC_AUTH": f"{USER}:{self.password}",  # not on the command line, which everyone can read

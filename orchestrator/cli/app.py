@@ -47,6 +47,7 @@ COMMANDS = {
     "service": "Run submitted experiments, and resume them after a restart.",
     "gateway": "Put TLS on one public port in front of your Redis and S3.",
     "relay": "Let invited sites join, and show them in Celery Flower.",
+    "flower": "Serve Celery Flower and the live page, on your own servers.",
     "site": "Invite, list or remove sites.",
     "ledger": "Show the updates and answers that have left this site.",
     "approve": "List or approve the experiments that wait for this site.",
@@ -62,7 +63,7 @@ _GROUPS = {
     "Use a model": ("adapt", "predict", "serve", "export"),
     "Coordinate sites": ("up", "site", "submit", "watch", "finish", "cancel"),
     "At a site": ("join", "approve", "ledger"),
-    "On your own servers": ("worker", "service", "gateway", "relay", "keys", "key-holder"),
+    "On your own servers": ("worker", "service", "gateway", "relay", "flower", "keys", "key-holder"),
 }
 """The headings of the help. All other commands come last, as tools."""
 

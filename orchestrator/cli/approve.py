@@ -10,7 +10,7 @@ import yaml
 from quorate.infra import settings
 from quorate.orchestrator import formatting
 from quorate.orchestrator.cli.options import SITE
-from quorate.orchestrator.formatting import ago, one_line, print_lines, print_warning
+from quorate.orchestrator.formatting import ago, listed, one_line, print_lines, print_warning
 from quorate.schemas.disclosure import disclosures
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.experiment import Experiment, SiteData
@@ -19,19 +19,20 @@ from quorate.schemas.privacy import unit_word
 from quorate.schemas.site_records import ApprovalRequest
 from quorate.workers.governance import _exposure
 from quorate.workers.governance.approvals import SHOWN, Approvals, terms_of
+from quorate.workers.governance.ledger import Ledger
 from quorate.workers.governance.site_file import SITE_FILE, read_site_file
 from quorate.workers.governance.summary import summary
 from quorate.workers.plugins import about
 
 
 @click.command()
-@click.argument("experiment", metavar="[HASH]", required=False)
+@click.argument("experiment", metavar="[RUN|HASH]", required=False)
 @click.option("--yes", is_flag=True, help="Approve without asking.")
 @click.option("--refuse", is_flag=True, help="Take no part. The coordinator is told, and stops waiting.")
 @click.option("--revoke", is_flag=True, help="Take an approval or a refusal back.")
 @SITE
 def approve(experiment: str | None, yes: bool, revoke: bool, site: Path | None, refuse: bool = False) -> None:
-    """List the experiments that wait for this site, or show the one with HASH and approve or refuse it.
+    """List the experiments that wait for this site, or show that of RUN or HASH and approve or refuse it.
 
     Experiments wait only if site.yaml has `policy: {approve: true}`. The worker needs no restart.
     """
@@ -41,10 +42,10 @@ def approve(experiment: str | None, yes: bool, revoke: bool, site: Path | None, 
     approvals = Approvals(here.private)
     if experiment is None:
         if yes or revoke or refuse:
-            raise ConfigError("name the experiment by its hash", hint="quorate approve lists them")
+            raise ConfigError("name the experiment by its run or its hash", hint="quorate approve lists them")
         _print_list(approvals, is_required=here.policy.approve)
         return
-    sha256, request = _find(approvals.requests(), experiment)
+    sha256, request = _find(approvals.requests(), experiment, here.private)
     if revoke:
         approvals.revoke(sha256)
         click.echo(f"experiment {sha256[:SHOWN]} is not approved any more, nor refused")
@@ -79,7 +80,7 @@ def _print_list(approvals: Approvals, *, is_required: bool) -> None:
     if not is_required:
         click.echo("this site asks for no approval: set `policy: {approve: true}` in site.yaml")
     elif any("waits" in row for row in rows):
-        click.echo("`quorate approve HASH` shows an experiment and asks whether to approve it")
+        click.echo("`quorate approve RUN` or `quorate approve HASH` shows an experiment, and asks you")
     else:
         click.echo("no experiment waits")
 
@@ -93,12 +94,17 @@ def _state(approvals: Approvals, sha256: str, experiment: Experiment) -> str:
     return "approved without use_all_labels" if is_partly else "approved"
 
 
-def _find(requests: Mapping[str, ApprovalRequest], start: str) -> tuple[str, ApprovalRequest]:
-    """The request whose hash begins like this. Raises ConfigError."""
-    found = [sha256 for sha256 in requests if len(start) >= SHOWN and sha256.startswith(start)]
-    if len(found) != 1:
-        problem = "several experiments have" if found else "no experiment here has"
-        raise ConfigError(f"{problem} the hash {start!r}", hint="quorate approve lists them")
+def _find(requests: Mapping[str, ApprovalRequest], name: str, private: Path) -> tuple[str, ApprovalRequest]:
+    """The request whose hash begins like this, or else the one of this run. Raises ConfigError."""
+    found = [sha256 for sha256 in requests if len(name) >= SHOWN and sha256.startswith(name)]
+    if not found:  # a request names only the first run that has asked for it
+        asked = {record.experiment for record in Ledger(private).records(lambda _: None) if record.run == name}
+        found = [sha256 for sha256, request in requests.items() if request.run == name or sha256 in asked]
+    if not found:
+        raise ConfigError(f"no experiment here has the hash or the run {name!r}", hint="quorate approve lists them")
+    if len(found) > 1:
+        hashes = listed([sha256[:SHOWN] for sha256 in found])
+        raise ConfigError(f"{name!r} stands for several experiments", hint=f"name one by its hash: {hashes}")
     return found[0], requests[found[0]]
 
 

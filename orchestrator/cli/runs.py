@@ -1,8 +1,6 @@
 """`quorate runs`. Never imports torch."""
 
 import json
-from collections.abc import Iterator
-from dataclasses import dataclass
 from typing import Any
 
 import click
@@ -14,17 +12,15 @@ from quorate.orchestrator import formatting
 from quorate.orchestrator.cli.actions import coordinator_actions, print_actions
 from quorate.orchestrator.cli.options import JSON
 from quorate.orchestrator.formatting import print_error, print_warning
-from quorate.orchestrator.monitoring.actions import COORDINATOR, HERE, Action, actions
-from quorate.orchestrator.reports import _descent, absences, site_results, site_runs
+from quorate.orchestrator.monitoring.actions import HERE, Action, actions
+from quorate.orchestrator.reports import _descent, site_results, site_runs
 from quorate.orchestrator.reports.run_catalog import RunCatalog
-from quorate.orchestrator.service.follower import NO_ROOM, obstacle
-from quorate.orchestrator.service.spool import Job, Spool
-from quorate.orchestrator.storage.journal import read_short_names
-from quorate.orchestrator.storage.run_folder import FOLDER
+from quorate.orchestrator.service.spool import Spool
+from quorate.orchestrator.status import run_rows
+from quorate.orchestrator.status.run_rows import Row
 from quorate.schemas.errors import QuorateError, SettingsError
-from quorate.schemas.events import Trouble, WaitingEvent, first
+from quorate.schemas.events import Trouble
 from quorate.schemas.experiment import SiteData
-from quorate.schemas.measure import Measure
 from quorate.schemas.short_names import shortened
 from quorate.schemas.timeline import RunTimeline
 from quorate.workers.governance.site_file import site_here
@@ -33,21 +29,6 @@ FIELDS = {"run", "status", "reason", "owner", "version", "versions", "began", "l
 """What --json prints of each run."""
 
 NOT_ASKED = "no runs at this site: the coordinator starts them while `quorate join` runs here"
-
-
-@dataclass(frozen=True)
-class Row:
-    """A run, with the mean and the worst score of its clients at the last version that was evaluated."""
-
-    run: RunTimeline
-    scores: tuple[float | None, float | None]
-    remark: str
-    measure: Measure = "accuracy"
-
-    @property
-    def is_partial(self) -> bool:
-        """Whether it has a mean that lacks some owners."""
-        return bool(self.run.report and self.run.report.left_out) and self.scores[0] is not None
 
 
 @click.command()
@@ -86,6 +67,7 @@ def _print_runs(asking: list[site_runs.OpenRun], to_do: list[Action], *, is_site
         stored = set()
     names = sorted(stored | {job.name for job in spool.jobs()})
     rows = [row for name in names if (row := _row(catalog, spool, name, to_do, is_stored=name in stored))]
+    to_do += run_rows.actions_of(rows)
     if as_json:
         click.echo(json.dumps([_as_json(row.run) for row in rows] or own, indent=2))
     else:
@@ -98,7 +80,7 @@ def _print_runs(asking: list[site_runs.OpenRun], to_do: list[Action], *, is_site
             site_results.print_scores(own, console)
         if rows:
             console.print(_table(rows))
-            for line in _footnotes(rows):
+            for line in run_rows.footnotes(rows):
                 formatting.print_lines(console, line, wrap=True)
         elif not (own or asking):
             click.echo(NOT_ASKED if is_site else "no runs here yet: quorate run experiments/demo.yaml")
@@ -127,42 +109,10 @@ def warn_if_incomplete(catalog: RunCatalog) -> None:
 
 def _row(catalog: RunCatalog, spool: Spool, name: str, to_do: list[Action], *, is_stored: bool) -> Row | None:
     try:
-        job = spool.job(name)
-        if job.is_open() or not is_stored:
-            return _submitted(spool, job, to_do)
-        summary = catalog.summary(name)
-        names = read_short_names(FOLDER / name) if summary.status == "failed" else {}
-        mean, worst, measure = catalog.scores(summary)
-        return Row(summary, (mean, worst), shortened(_remark(summary), names), measure)
+        return run_rows.row_of(catalog, spool, name, to_do, is_stored=is_stored)
     except QuorateError as e:  # a run that cannot be read must not hide the others
         print_error(f"{name}: {e}")
         return None
-
-
-def _submitted(spool: Spool, job: Job, to_do: list[Action]) -> Row:
-    """A run as the spool knows it."""
-    progress, ending = job.progress(), job.ending()
-    known = progress.model_dump(include={"version", "versions", "last"}) if progress else {}
-    reason, remark = ending.error if ending else "", f"quorate watch {job.name}"
-    if ending:
-        status, remark = "failed" if reason else "finished", reason or "its result was removed"
-    elif job.is_cancelled():
-        status, remark = "cancelled", ""
-    elif any((action.kind, action.who) == ("disk", COORDINATOR) for action in to_do):
-        status = "running" if job.has_loop() else "unfinished"
-        reason = remark = f"waits for {NO_ROOM}"
-    elif waits_for := obstacle(spool, job):
-        status, remark = "unfinished", f"waits for {waits_for}"
-    else:
-        status = "running"
-        waiting = first([progress.waiting] if progress and progress.waiting else [], WaitingEvent)
-        if waiting.paused:
-            reason = remark = f"paused: waiting for {', '.join(waiting.who)}"
-        elif without := [action.who for action in to_do if action.run == job.name]:
-            reason = remark = f"no work from {', '.join(without)}"
-    facts = {"run": job.name, "status": status, "reason": reason, "began": job.submission().at}
-    scores = (progress.mean, progress.worst) if progress else (None, None)
-    return Row(RunTimeline.model_validate(facts | known), scores, remark)
 
 
 def _as_json(run: RunTimeline) -> dict[str, Any]:
@@ -170,32 +120,5 @@ def _as_json(run: RunTimeline) -> dict[str, Any]:
     return run.model_dump(mode="json", include=FIELDS) | missing
 
 
-def _footnotes(rows: list[Row]) -> Iterator[str]:
-    if any(row.is_partial for row in rows):
-        yield "* of fewer owners"
-    if any(row.measure == "AUC" for row in rows):
-        yield "AUC: within each owner, in place of the accuracy"
-    for run in (row.run for row in rows):
-        if run.report and run.report.missing:
-            missing = shortened(run.report.missing, read_short_names(FOLDER / run.run))
-            yield f"{run.run}: {'; '.join(absences.sentences(missing))}"
-
-
 def _table(rows: list[Row]) -> Table:
-    cells = []
-    for row in rows:
-        s = row.run
-        version = str(s.version) if s.status == "finished" else f"{s.version}/{s.versions}"
-        mean, worst = (("*" if row.is_partial else "") + formatting.percent(score) for score in row.scores)
-        mean = f"AUC {mean}" if row.measure == "AUC" else mean
-        cells.append((s.run, s.status, version, formatting.ago(s.last), mean, worst, row.remark))
-    return formatting.table(("run", "status", "version", "last", "mean", "worst", ""), cells, left=2, shrink=6)
-
-
-def _remark(s: RunTimeline) -> str:
-    if s.owner:
-        return f"owned by {s.owner.name}" + ("" if s.owner.silent_s is None else f", silent {s.owner.silent_s:.1f} s")
-    if s.status == "unfinished":
-        return f"quorate run --resume {s.run}"
-    short = s.reason.removeprefix(f"run {s.run}: ").replace(" cannot take part: ", ": ", 1)  # the column is narrow
-    return short or ("" if s.report else "ended elsewhere")
+    return formatting.table(run_rows.HEAD, map(run_rows.cells, rows), left=2, shrink=6)

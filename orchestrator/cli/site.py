@@ -1,7 +1,6 @@
 """`quorate site`: invites, adds, lists and removes sites, each with its keys and its Redis user."""
 
 import json
-import time
 from dataclasses import asdict
 
 import click
@@ -11,12 +10,13 @@ from quorate.infra.access.permissions import acl_line, user_name
 from quorate.infra.settings import redis_url
 from quorate.infra.sites.address import database, public_address
 from quorate.infra.sites.invitation import join_command
-from quorate.infra.sites.status import SiteStatus, site_statuses
+from quorate.infra.sites.status import site_statuses
 from quorate.orchestrator.cli._gateway_state import certificate_state, print_warnings
 from quorate.orchestrator.cli.actions import coordinator_actions, print_actions
 from quorate.orchestrator.cli.keys import folder_and_users, key_folder, operator_settings
 from quorate.orchestrator.cli.options import JSON, SiteName
-from quorate.orchestrator.formatting import ago, stdout, table
+from quorate.orchestrator.formatting import stdout, table
+from quorate.orchestrator.status import site_rows
 from quorate.schemas.errors import ConfigError, StoreError
 
 NAME = click.argument("name", type=SiteName())
@@ -88,20 +88,13 @@ def list_sites(as_json: bool = False) -> None:
     if as_json:
         click.echo(json.dumps([asdict(status) for status in statuses], indent=2))
     elif statuses:
-        head = ("site", "state", "last seen", "version", "device", "waiting tasks", "keys")
-        stdout().print(table(head, map(_row, statuses), left=5))
+        stdout().print(table(site_rows.HEAD, map(site_rows.cells, statuses), left=5))
     else:
         click.echo("no sites: `quorate site invite NAME` or `quorate site add NAME` adds one")
     print_actions(coordinator_actions(), as_json=as_json)
     if not as_json and (state := certificate_state(folder.path)):
         click.echo(f"\nthe certificate {state}")
     print_warnings(folder.path)
-
-
-def _row(status: SiteStatus) -> list[str]:
-    seen = ago(None if status.silent_s is None else time.time() - status.silent_s)
-    waiting = "-" if status.waiting is None else str(status.waiting)
-    return [status.name, status.state, seen, status.version or "-", status.device or "-", waiting, str(status.keys)]
 
 
 @site.command()

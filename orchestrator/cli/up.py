@@ -37,6 +37,7 @@ from quorate.infra.local.disk_watch import DiskWatch
 from quorate.infra.local.forked_process import FORKS, fork
 from quorate.infra.local.local_flower import USER, Flower
 from quorate.infra.local.local_servers import S3, Redis, listens, refuse_windows, start_redis, start_s3
+from quorate.infra.local.orphans import orphans_of, stop_orphans
 from quorate.infra.settings import read
 from quorate.infra.site_access import FILE as ACCESS
 from quorate.infra.site_access import UP_FOLDER, SiteAccess, is_public, write_environment
@@ -118,12 +119,13 @@ def up(
     """Start Valkey, S3, a key holder, workers, Celery Flower and the service for `quorate submit`, until Ctrl-C.
 
     With --public, sites join by invitation through one TLS port. The folder keeps that address, the options after it,
-    and all secrets. The exit code is 1 if a server or the last worker ends by itself.
+    and all secrets. The exit code is 1 if a server or the last worker ends by itself. On Linux it first stops what a
+    killed `quorate up` has left running in this folder.
     """
     refuse_windows("the stack")
     out, options = Console(), _remembered(given)
     FOLDER.mkdir(mode=0o700, parents=True, exist_ok=True)
-    with _exclusive(FOLDER) as lock, _stop_signal() as stopped, ExitStack() as cleanup:
+    with _exclusive(FOLDER, out) as lock, _stop_signal() as stopped, ExitStack() as cleanup:
         has_keys = sites or signed or options or is_public(FOLDER)
         if workers == 0 and not has_keys:
             raise ConfigError("with --workers 0 and no sites, nobody would work", hint="add --public or --site")
@@ -182,12 +184,12 @@ def _start_all(
     access = federation.access if federation else None
     env = _worker_settings(stack, _start_redis(stack, access), federation)
     key_holder = None if access and access.key_holder else _start_key_holder(stack, access, env)
-    flower = Flower(FOLDER, env, [stack.lock], password=access.flower_password if access else "")
-    stack.add(flower.child)
     s3 = _start_s3_and_load(stack, access, loads=workers > 0)
     loop_env = env | _loop_settings(s3, _url_of(key_holder) if key_holder else "", federation)
     write_environment(FOLDER / "env", loop_env)
     starting = [(_worker(stack, n + 1, env), "ready") for n in range(workers)]  # they get no storage credentials
+    flower = Flower(FOLDER, loop_env, [stack.lock], password=access.flower_password if access else "")
+    stack.add(flower.child)
     if federation:
         starting.append((stack.start_command("relay", "relay", env=loop_env), "relay ready"))
         _start_gateway(stack, federation, s3)
@@ -297,6 +299,7 @@ def _welcome(out: Console, stack: Stack, env: dict[str, str], flower: Flower) ->
     is_logged = public and not out.is_terminal  # as under systemd, whose journal others can read
     password = f"in {stack.folder / ACCESS}" if is_logged else flower.password
     table.add_row("Celery Flower", f"{flower.url}   user {USER}, password {password}")
+    table.add_row("live page", f"{flower.url}/federation")
     if public:
         table.add_row("sites connect to", escape(public.removeprefix("https://")) + " (TLS)")
         table.add_row("certificate", certificate_state(stack.folder))
@@ -340,10 +343,14 @@ def _watch(stack: Stack, stopped: threading.Event, out: Console, flower: Flower,
 
 
 @contextmanager
-def _exclusive(folder: Path) -> Iterator[int]:
-    """A lock on the folder. Every child inherits it, so one that outlives `up` still protects its data."""
+def _exclusive(folder: Path, out: Console) -> Iterator[int]:
+    """A lock on the folder. Every child inherits it, so those that outlive `up` can be found and stopped."""
     lock: IO[str] = (folder / "lock").open("a", encoding="utf-8")
     with lock:
+        if not locked(lock) and (orphans := orphans_of(folder / "lock")):
+            print_lines(out, f"stopping {counted(len(orphans), 'process')} that an earlier `quorate up` has left")
+            stop_orphans(orphans)
+            stop_orphans(orphans_of(folder / "lock"), within_s=1.0)  # those that they have started meanwhile
         if not locked(lock):
             pids = folder / "pids"
             left = ", ".join(pids.read_text(encoding="utf-8").splitlines()) if exists(pids) else "unknown"

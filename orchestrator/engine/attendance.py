@@ -86,7 +86,7 @@ class Attendance:
         if state.has_last_version() and not (state.awaited_sites(now) and self._needs(offline)):
             for task in state.unanswered():
                 if task.kind == "evaluate" and task.site in offline:
-                    self.decisions.expire(task, "the site is offline")
+                    self.decisions.give_up(task, "the site is offline")
 
     def _set_offline(self, sites: frozenset[str]) -> None:
         if sites != self.state.offline:

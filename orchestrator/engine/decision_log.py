@@ -97,6 +97,12 @@ class DecisionLog:
         """Stop waiting for a task."""
         self.decide(Expired(version=self.state.version, task_id=task.task_id, reason=reason))
 
+    def give_up(self, task: OpenTask, reason: str) -> None:
+        """Stop waiting for a task of which its worker has said nothing, and tell monitors."""
+        if task.task_id not in self.state.held:
+            self.runtime.report_lost(self.publisher.run, task, reason)
+        self.expire(task, reason)
+
     def retry(self, group: str) -> None:
         """Continue the round of a group with a new deadline, and ask replacements."""
         number = self.state.rounds[group].retries + 1
@@ -220,5 +226,9 @@ class DecisionLog:
         if pause := self.state.pause:
             self.state.end_pause()
             self.state.journal.record("resumed", at, self.state.version, seconds=at - pause.since)
+        unanswered = self.state.unanswered()
         self.versions.commit(closed, at, refined)
+        for task in unanswered:
+            if task.task_id in self.state.expired:
+                self.runtime.report_lost(self.publisher.run, task, "too stale")
         self.after_commit()

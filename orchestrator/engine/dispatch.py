@@ -68,7 +68,7 @@ class Dispatcher:
             task = self.state.open[task_id]
             if self.state.spec.min_updates:
                 self.attendance.monitor.suspect(task.site)
-            self.decisions.expire(task, self.state.expiry_reason(task))
+            self.decisions.give_up(task, self.state.expiry_reason(task))
 
     def decide_replayed(self) -> None:
         """Handle the replayed answers that no decision has followed."""

@@ -282,6 +282,7 @@ class Loop:
         if started:
             self.decisions.decide(Started(version=self.state.version, task_ids=tuple(task.task_id for task in started)))
         for task, reason in lost:
+            self.runtime.report_lost(self.run, task, reason)
             self.attendance.ask_again(task, reason, now)
         self._check_finish_flag()
         self._show_waiting()

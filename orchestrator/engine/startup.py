@@ -113,8 +113,7 @@ class Startup:
         if found.older and self.plan.experiment.evaluate.tuning_images:  # it only saves time, and needs 0.19
             reason = f"{', '.join(found.older)} must be upgraded for evaluate.tuning_images"
             self.journal.record("noted", self.clock.now(), 0, text=f"own models are tuned on all images: {reason}")
-            evaluate = self.plan.experiment.evaluate.model_copy(update={"tuning_images": None})
-            asked = self._ask_again(self.plan.experiment.model_copy(update={"evaluate": evaluate}), "describe-older")
+            asked = self._ask_again(self.plan.experiment.with_tuning_images(None), "describe-older")
             found = self._described(asked)
         if self._gives_up_folds(found):
             asked = self._ask_again(self.plan.experiment.with_all_labels(False), "describe-again")

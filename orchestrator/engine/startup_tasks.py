@@ -156,6 +156,7 @@ class StartupTasks(TaskState):
         for task in started:
             self.mark_started(task.task_id, now)
         for task, reason in lost:
+            self.runtime.report_lost(self.run, task, reason)
             if reason == WORKER_GONE:
                 self.monitor.suspect(task.site)
             self._retry(task, reason)

@@ -86,6 +86,7 @@ def print_round(round_: TimelineRound, console: Console, *, status: str = "") ->
         "arrived" if status else "counted": round_.counted,
         "late": [f"{u.client} ({u.lag})" for u in round_.late],
         "waiting for" if status else "without": round_.without,
+        "working": round_.working,
         "rejected": [f"{u.client}: {u.reason}" + (f" ({u.detail})" if u.detail else "") for u in round_.rejected],
         "lost": [f"{u.client}: {u.reason}" for u in round_.lost],
         "sent again": [f"{r.task} as attempt {r.attempt}: {r.reason}" for r in round_.resent],

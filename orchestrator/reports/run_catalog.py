@@ -18,17 +18,19 @@ from quorate.infra.clock import WallClock
 from quorate.infra.file_status import exists
 from quorate.infra.runtime import connect_blobs, connect_state, connect_stream
 from quorate.infra.settings import Settings
+from quorate.infra.state import StateStore
 from quorate.infra.stream import Entry
 from quorate.orchestrator.reports.absences import saved_report
 from quorate.orchestrator.reports.timeline import OpenRound, TimelineBuilder
 from quorate.orchestrator.storage import keys
-from quorate.orchestrator.storage.commits import LARGEST_EXPERIMENT, Commits
+from quorate.orchestrator.storage.commits import LARGEST_EXPERIMENT, Commits, JournalReader
 from quorate.orchestrator.storage.journal import read_ends, read_journal, read_short_names
 from quorate.orchestrator.storage.lease import LEASE_S
 from quorate.orchestrator.storage.more_versions import is_resumable
 from quorate.orchestrator.storage.outages import warn_once
 from quorate.orchestrator.storage.run_folder import FOLDER, REPORT, read_report
 from quorate.orchestrator.storage.run_listing import runs_with
+from quorate.orchestrator.storage.waiting import read_waiting
 from quorate.schemas.errors import (
     BlobError,
     BlobMissing,
@@ -59,11 +61,17 @@ class RunCatalog:
     def __init__(self, settings: Settings) -> None:
         self.settings = settings
         self.problem = ""
+        self._journals = JournalReader()
 
     @cached_property
     def blobs(self) -> BlobStore:
         """The object store. Finished runs in `runs/` are shown without connecting to it."""
         return connect_blobs(self.settings, warn_once)
+
+    @cached_property
+    def state(self) -> StateStore:
+        """The state store."""
+        return connect_state(self.settings, warn_once)
 
     def names(self) -> list[str]:
         """The names of all runs, sorted. Raises BlobError if the store does not answer and `runs/` is empty too."""
@@ -87,7 +95,7 @@ class RunCatalog:
         commit, builder = self._committed(Commits(name, self.blobs))
         owner = self._owner(name)
         opened = self._open_round(name, commit) if commit and not builder.finished else None
-        return self._with_cancellation(_timeline(name, builder, owner=owner, open=opened, versions=versions))
+        return self._with_state(_timeline(name, builder, owner=owner, open=opened, versions=versions))
 
     def summary(self, name: str) -> RunTimeline:
         """A run without its rounds, which is quick even for a run with many versions."""
@@ -100,7 +108,11 @@ class RunCatalog:
         for journal in (stored.journal for stored in (last, final) if stored):
             events = [*events, *commits.events(journal)[-1:]]
         timeline = _timeline(name, TimelineBuilder(events), owner=self._owner(name), versions=versions)
-        return self._with_cancellation(timeline.model_copy(update={"version": last.version if last else 0}))
+        return self._with_state(timeline.model_copy(update={"version": last.version if last else 0}))
+
+    def has_ended(self, name: str) -> bool:
+        """Whether a run has ended; False if the state store does not say. Raises ConfigError if there is none."""
+        return self._owner(name) is None and not self.problem and self.summary(name).has_ended
 
     def scores(self, run: RunTimeline) -> tuple[float | None, float | None, Measure]:
         """The mean and the worst of the clients, and their measure: in the report, or else at the latest evaluation."""
@@ -117,7 +129,7 @@ class RunCatalog:
         if self._is_saved(name):
             return read_journal(FOLDER / name)
         self._last_version(name)
-        return Commits(name, self.blobs).journal()
+        return self._journals.journal(Commits(name, self.blobs))
 
     def short_names(self, name: str) -> dict[str, str]:
         """Return the names by which people know the owners of a run, by id."""
@@ -139,18 +151,21 @@ class RunCatalog:
                 return Commits(name, self.blobs).final() is not None
         return True
 
-    def _with_cancellation(self, run: RunTimeline) -> RunTimeline:
-        """The run as cancelled, if that was asked for and no loop is there to record it."""
+    def _with_state(self, run: RunTimeline) -> RunTimeline:
+        """The run with whom it waits for; or as cancelled, if that was asked for and no loop is there to record it."""
+        if run.status == "running":
+            waiting = self._try(lambda: read_waiting(self.state, run.run, run.version))
+            return run.model_copy(update={"waiting": waiting})
         if run.status != "unfinished":
             return run
-        if not self._try(lambda: connect_state(self.settings, warn_once).flagged(run.run, "cancel")):
+        if not self._try(lambda: self.state.flagged(run.run, "cancel")):
             return run
         return run.model_copy(update={"status": "cancelled", "reason": f"run {run.run} was cancelled"})
 
     def _committed(self, commits: Commits) -> tuple[Commit | None, TimelineBuilder]:
         """The last commit and the rounds up to it. A running loop may commit in between: then read again."""
         while True:
-            last, builder = commits.last(), TimelineBuilder(commits.journal())
+            last, builder = commits.last(), TimelineBuilder(self._journals.journal(commits))
             if last is None or last.version == max(builder.closed, default=0):
                 return last, builder
 
@@ -166,7 +181,7 @@ class RunCatalog:
             return 0  # written by another version of Quorate, but the rest of the run can be shown
 
     def _owner(self, name: str) -> RunOwner | None:
-        lease = self._try(lambda: connect_state(self.settings, warn_once).owner(name))
+        lease = self._try(lambda: self.state.owner(name))
         if lease is None:
             return None
         owner, ends_in_s = lease
@@ -217,7 +232,7 @@ def saved_timeline(folder: Path) -> RunTimeline:
 def _timeline(
     name: str, builder: TimelineBuilder, *, report: Report | None = None, open: TimelineRound | None = None, **more: Any
 ) -> RunTimeline:
-    experiment, end = builder.start.experiment, report or builder.end
+    experiment, end, known = builder.start.experiment, report or builder.end, builder.evaluations
     try:
         rounds, opened = builder.rounds(), open or builder.failed_round()
     except ValidationError as e:
@@ -231,11 +246,12 @@ def _timeline(
         method=experiment.get("method", {}).get("name", ""),
         protection=builder.start.protection,
         version=version,
-        clients=len(builder.evaluations.clients),
+        clients=len(known.clients),
         began=builder.started.wall if builder.started else None,
         last=builder.last.wall if builder.last else None,
         rounds=rounds,
         open=opened,
         report=report,
+        participants={owner: known.site_of(owner) for owner in (*known.clients, *known.silent_sites())},
         **{"versions": builder.versions or experiment.get("rounds", {}).get("versions", version), **more},
     )

@@ -22,6 +22,7 @@ from quorate.orchestrator.reports.absences import not_counting
 from quorate.orchestrator.reports.screen import Step, screen
 from quorate.schemas.benefit import PERSONAL_METHODS, Question
 from quorate.schemas.class_scores import ranking_scores
+from quorate.schemas.events import WaitingEvent
 from quorate.schemas.measure import Measure, owner_scores
 from quorate.schemas.objective import ACCURACY
 from quorate.schemas.report import Accuracies, Report
@@ -81,7 +82,15 @@ def so_far(run: RunTimeline, mean: float | None, worst: float | None, measure: M
     said += [f"reason: {run.reason}"] if run.reason else []
     if mean is not None:
         said.append(f"The latest {measure} is {percent(mean)}, and {percent(worst)} at the weakest owner.")
+    if run.waiting and run.waiting.who:
+        said.append(f"It is {waiting_for(run.waiting)}.")
     return said + ([f"Its last event was {ago(run.last)}."] if run.last else [])
+
+
+def waiting_for(waiting: WaitingEvent) -> str:
+    """For whom a run waits, e.g. `paused: waiting for north (no answer)`."""
+    who = ", ".join(waiting.who) + (f" and {waiting.more} more" if waiting.more else "")
+    return f"{'paused: ' if waiting.paused else ''}waiting for {who}"
 
 
 def worries(report: Report) -> list[str]:

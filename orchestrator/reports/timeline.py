@@ -14,7 +14,7 @@ from pydantic import ValidationError
 
 from quorate.infra.stream import Entry
 from quorate.schemas import events as kinds
-from quorate.schemas.decisions import Asked, Decision, Expired, Resent, Retried, read_entry
+from quorate.schemas.decisions import Asked, Decision, Expired, Postponed, Resent, Retried, Started, read_entry
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.evaluations import Evaluations, mean
 from quorate.schemas.measure import measured
@@ -30,6 +30,7 @@ class TimelineBuilder:
     """Sorts events into rounds. started, last, finished: these events. start, end: the facts of two of them.
 
     versions: how many the run has, if it got more. closed: facts by version; open: since then.
+    asked: the clients of each training task.
     """
 
     def __init__(self, events: Iterable[Event] = ()) -> None:
@@ -44,6 +45,7 @@ class TimelineBuilder:
         self.open: dict[str, Any] = {}
         self.ignored: Counter[str] = Counter()
         self.lags: dict[tuple[str, int], int] = {}
+        self.asked: dict[str, tuple[str, ...]] = {}
         for event in events:
             self.add(event)
 
@@ -108,6 +110,7 @@ class TimelineBuilder:
         match facts:
             case kinds.AskedEvent():
                 self._append("asked", event.client)
+                self.asked[facts.task] = (*self.asked.get(facts.task, ()), str(event.client))
             case kinds.LateEvent():
                 self.lags[str(event.client), facts.base] = facts.lag
             case kinds.AcceptedEvent():
@@ -118,7 +121,8 @@ class TimelineBuilder:
                 gone = MissingUpdate(client=str(event.client), task=task, reason=reason, detail=facts.detail)
                 self._append(event.event, gone)
             case kinds.ResentEvent():
-                self._append("resent", Resending(task=facts.task, attempt=facts.attempt, reason=facts.reason))
+                again = facts.model_dump(include={"task", "attempt", "reason"})
+                self._append("resent", Resending(**again, clients=self.asked.get(facts.task, ())))
             case kinds.RetriedEvent():
                 self.open["retries"] = self.open.get("retries", 0) + 1
             case kinds.IgnoredEvent():
@@ -199,11 +203,15 @@ class OpenRound:
             late=tuple(
                 LateUpdate(client=c, lag=version - b) for (_, c), b in sorted(self.arrived.items()) if b < version
             ),
-            without=tuple(sorted({c for t in waiting for c in t.clients if (t.task_id, c) not in self.arrived})),
+            without=self._owing(waiting),
+            working=self._owing(task for task in waiting if task.started_at is not None),
             lost=tuple(g for g in self.lost if (g.task, g.client) not in self.arrived),
             resent=tuple(self.resent),
             retries=self.retries,
         )
+
+    def _owing(self, tasks: Iterable[OpenTask]) -> tuple[str, ...]:
+        return tuple(sorted({c for task in tasks for c in task.clients if (task.task_id, c) not in self.arrived}))
 
     def _arrive(self, manifest: Manifest) -> None:
         task = self.tasks.get(manifest.task_id)
@@ -222,12 +230,22 @@ class OpenRound:
                 new = {t.task_id: t for t in decision.tasks if t.kind == "train" and t.task_id not in self.tasks}
                 self.tasks |= new
                 self.asked += [c for task in new.values() for c in task.clients]
-            case Resent() if decision.task_id in self.tasks:
-                self.resent.append(Resending(task=decision.task_id, attempt=decision.attempt, reason=decision.reason))
+            case Started():
+                self._set_start(decision.task_ids, decision.at or 0.0)
+            case Resent(task_id=task, attempt=attempt, reason=reason) if task in self.tasks:
+                self._set_start([task], None)
+                clients = self.tasks[task].clients
+                self.resent.append(Resending(task=task, attempt=attempt, reason=reason, clients=clients))
+            case Postponed():
+                self._set_start([decision.task_id], None)
             case Expired():
                 self._lose(decision.task_id, decision.reason)
             case Retried():
                 self.retries = decision.number
+
+    def _set_start(self, task_ids: Iterable[str], at: float | None) -> None:
+        for task_id in self.tasks.keys() & task_ids:
+            self.tasks[task_id] = self.tasks[task_id].model_copy(update={"started_at": at})
 
     def _lose(self, task_id: str, reason: str) -> None:
         clients = self.tasks[task_id].clients if task_id in self.tasks else ()

@@ -193,6 +193,26 @@ class Commits:
             raise BlobCorrupt(f"{key} is not a commit: {str(e)[:200]}") from None
 
 
+class JournalReader:
+    """Reads the journal of a run again and again, and fetches only the commits that are new."""
+
+    def __init__(self) -> None:
+        self._read: dict[str, BlobRef] = {}
+        self._events: list[Event] = []
+
+    def journal(self, commits: Commits) -> list[Event]:
+        """As `Commits.journal`. It starts over for another run, also for a new one of the same name."""
+        found, last = list(commits.blobs.keys(keys.versions(commits.run))), next(reversed(self._read), None)
+        if last and (last not in found or commits.journal_of(last) != self._read[last]):
+            self._read, self._events = {}, []
+        for key in found[len(self._read) :]:
+            blob = commits.journal_of(key)
+            self._events += commits.events(blob)
+            self._read[key] = blob
+        final = commits.final()
+        return self._events + (commits.events(final.journal) if final else [])
+
+
 def put_once(blobs: BlobStore, key: str, data: bytes) -> BlobRef:
     """Store an object whose content belongs to its key, unless it is there already."""
     try:

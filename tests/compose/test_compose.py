@@ -235,6 +235,23 @@ def test_flower_asks_for_the_password_and_shows_the_run(passwords: dict[str, str
     assert set(trained) >= set(range(10, 40))  # it begins beside the run, and may miss what comes first
 
 
+def test_the_live_page_shows_the_ended_demo_and_leads_to_its_report(passwords: dict[str, str]) -> None:
+    assert page("/federation", None)[0] == 401
+    shown = live_page(passwords["FLOWER_PASSWORD"], 'id="run-demo"')
+    assert 'title="version 40: counted"' in shown and 'href="federation/demo"' in shown
+    assert "finished, version 40" in page("/federation/demo", passwords["FLOWER_PASSWORD"])[1]
+
+
+def live_page(password: str, text: str) -> str:
+    """The live page, once it has this text. It must then be complete."""
+    deadline = time.monotonic() + 300
+    while text not in (shown := page("/federation", password)[1]):
+        assert time.monotonic() < deadline, shown[-3000:]
+        time.sleep(1)
+    assert "Some information is missing" not in shown, shown[-3000:]
+    return shown
+
+
 def test_no_other_secret_and_no_grant_is_in_the_logs_or_in_flower(passwords: dict[str, str]) -> None:
     logs = compose("logs", "--no-color").replace(f"user ops, password {passwords['FLOWER_PASSWORD']}", "", 1)
     shown = logs + page("/api/tasks?limit=10000", passwords["FLOWER_PASSWORD"])[1]
@@ -410,6 +427,8 @@ def test_a_site_in_a_container_joins_through_the_gateway_and_gets_a_model(public
     compose(*operator, "quorate", "init", "--to", "runs/joint.yaml", "--backbone", "tiny")
     compose(*operator, "quorate", "submit", "runs/joint.yaml", "--set", "rounds.versions=1")
     assert '"finished"' in compose(*operator, "quorate", "watch", "joint", "--json", timeout_s=600)
+    compose("up", "--detach", "--no-build", "--wait", "flower", timeout_s=300)
+    assert ">online<" in live_page(kept_secrets()["FLOWER_PASSWORD"], 'data-owner="north"')
     assert "north is online" in compose("exec", "-T", "site", "quorate", "join", "--health")
     assert "joint" in compose("exec", "-T", "site", "quorate", "ledger")
     assert not inspected(containers("site"))[0]["HostConfig"]["PortBindings"]

@@ -16,6 +16,7 @@ from quorate.infra.local.free_ports import free_port, free_ports
 from quorate.infra.local.local_flower import Flower
 from quorate.infra.local.local_servers import Redis
 from quorate.infra.site_access import site_access
+from tests.stack.processes import sessions
 from tests.stack.servers import HANGS_S
 from tests.support.up_process import UP, WITHIN_S, eventually, said, up
 
@@ -64,6 +65,29 @@ def test_a_part_that_dies_is_named_the_rest_stops_and_the_next_start_has_the_sam
     assert kept.s3_secret in env and f":{kept.key_holder_port}" in env and "=earlier" in env
     assert kept.flower_password in said(tmp_path)
     assert [pid for pid in pids if Path(f"/proc/{pid}").exists()] == []
+
+
+def test_the_next_start_stops_what_a_killed_one_has_left(tmp_path: Path) -> None:
+    with up(tmp_path, "--signed") as first:
+        left, lock = read_pids(tmp_path), tmp_path / ".quorate/up/lock"
+        first.kill()
+        first.wait()
+    with lock.open() as opened, subprocess.Popen(["sleep", "3600"], stdin=opened) as bystander:
+        try:
+            with (lock.parent / "pids").open("a") as pids:
+                pids.write(f"{bystander.pid} worker-2\n")  # as if it had got the id of one that has ended
+            with up(tmp_path, "--signed"):
+                assert "that an earlier `quorate up` has left" in said(tmp_path)
+                assert bystander.poll() is None and not left.keys() & sessions().keys()
+        finally:
+            bystander.kill()
+
+
+def test_flower_does_not_start_without_a_password(redis_server: Redis, tmp_path: Path) -> None:
+    env = os.environ | {"QUORATE_STATE": redis_server.url, "QUORATE_BUS": redis_server.url}
+    command = [sys.executable, "-m", "quorate", "flower", "--port=0"]
+    done = subprocess.run(command, cwd=tmp_path, env=env, capture_output=True, text=True, timeout=HANGS_S, check=False)
+    assert done.returncode == 2 and done.stderr.count("\n") == 1 and "FLOWER_BASIC_AUTH" in done.stderr
 
 
 def test_two_flowers_that_want_one_port_each_give_their_own_address(redis_server: Redis, tmp_path: Path) -> None:

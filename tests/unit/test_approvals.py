@@ -60,3 +60,18 @@ def test_no_run_is_shown_as_waiting_once_its_experiment_is_approved_in_the_other
     assert site_runs._state(Path("private"), "r", [refusal]) == site_runs.WAITS
     approvals.approve(other)
     assert site_runs._state(Path("private"), "r", [refusal]) == "approved"
+
+
+def test_a_run_that_drops_tuning_images_needs_no_second_answer(approvals):
+    plain = federated(seed=7)
+    approvals.request("tuned", tuned := plain.with_tuning_images(512))
+    assert approvals.as_asked(plain) == tuned and approvals.as_asked(federated()) == federated()
+    assert approvals.as_asked(plain.with_all_labels(True)) == tuned.with_all_labels(True)
+    assert approvals.as_asked(federated(seed=8)) == federated(seed=8)
+
+
+def test_the_name_of_a_run_with_two_experiments_approves_neither(approvals):
+    approvals.revoke(sha256 := experiment_hash(federated()))
+    refusal = command("approve", "r", "--yes").exception
+    assert "several experiments" in refusal.message and sha256[:12] in refusal.hint
+    assert not approvals.covers(federated())

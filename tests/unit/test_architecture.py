@@ -49,6 +49,7 @@ FOLDERS: dict[str, tuple[str, ...]] = {
         *("storage", "use"),
     ),
     "service": ("api", "experiment", "formatting", "monitoring", "run", "storage"),
+    "status": ("formatting", "monitoring", "reports", "service", "storage"),
 }
 """What each part of the orchestrator may import of the others. `cli` may import all of them."""
 
@@ -56,7 +57,7 @@ IMAGE_FOLDERS = ("workers.pixels", "workers.models", "workers.data")
 """These too may import only what stands left of them."""
 
 HOMES = {
-    **dict.fromkeys(("celery", "kombu", "billiard", "flower", "redis", "minio"), ("infra",)),
+    **dict.fromkeys(("celery", "kombu", "billiard", "flower", "tornado", "redis", "minio"), ("infra",)),
     **dict.fromkeys(("torch", "torchvision", "safetensors"), ("workers", "orchestrator")),
     "open_clip": ("workers.models",),
     "datasets": ("workers.datasets",),

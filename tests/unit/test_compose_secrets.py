@@ -16,8 +16,9 @@ def volumes(tmp_path: Path) -> Path:
     for name in ("redis", "s3", "flower", "grafana", "bin"):
         (tmp_path / name).mkdir()
     (tmp_path / "bin/python").symlink_to(sys.executable)
-    (tmp_path / "bin/celery").write_text(f'#!/bin/sh\nprintf %s "$FLOWER_BASIC_AUTH" >"{tmp_path}/login"\n')
-    (tmp_path / "bin/celery").chmod(0o755)
+    program = f'#!/bin/sh\necho "  flower  Serve"\nprintf %s "$FLOWER_BASIC_AUTH" >"{tmp_path}/login"\n'
+    (tmp_path / "bin/quorate").write_text(program)
+    (tmp_path / "bin/quorate").chmod(0o755)
     return tmp_path
 
 

@@ -21,6 +21,7 @@ from quorate.schemas.errors import (
     BlobUnavailable,
     ConfigError,
     GrantRefused,
+    Refused,
     StillEncoding,
     StoreError,
 )
@@ -29,6 +30,8 @@ from quorate.schemas.privacy import MaskRequest, SealedSeed, Terms
 from quorate.workers.execution.outcomes import LastAnswer
 from tests.support.messages import FAILURE, MANIFEST
 from tests.support.site_federation import command
+
+UNAPPROVED_IN_0_19 = "refused: the owner has not approved experiment 0123456789ab yet"
 
 
 def failure_after(author: Any, body: str, error_type: type[Exception] | None = None) -> tuple[str, bool] | None:
@@ -47,9 +50,10 @@ def test_a_failure_has_the_message_that_the_run_got(error_type: type[Exception] 
     assert cause.endswith(FAILURE.message) and shown_as_late == is_late
 
 
-def test_an_awaited_approval_is_a_refusal() -> None:
+def test_an_awaited_approval_is_no_failure_but_a_refusal_is() -> None:
     body = to_loop(FAILURE.model_copy(update={"refused": True, "pending": True}))
-    assert failure_after("failure", body, ApprovalPending) == (f"refused: {FAILURE.message}", False)
+    assert failure_after("failure", body, ApprovalPending) == (FAILURE.message, True)
+    assert failure_after("failure", body, Refused) == (f"refused: {FAILURE.message}", False)
 
 
 def test_a_task_fails_if_one_of_its_clients_does() -> None:
@@ -94,6 +98,7 @@ def test_a_cause_is_short_plain_text() -> None:
         ({"cause": "why"}, "task-failed", "why"),
         ({"cause": "why", "is_late": True}, "task-retried", "why"),
         ({}, "task-failed", "the log of the site has the reason"),  # from a site before 0.12
+        ({"cause": UNAPPROVED_IN_0_19}, "task-retried", UNAPPROVED_IN_0_19),
     ],
 )
 def test_the_relay_passes_the_cause_on(fields: dict[str, Any], type: str, shown: str) -> None:

@@ -265,6 +265,17 @@ def test_an_experiment_waits_until_it_is_approved_and_again_when_that_is_revoked
     assert bench.fail(task_of(bench, "init")).pending
 
 
+@pytest.mark.parametrize("run", ["toy", "second"])
+def test_an_experiment_is_approved_by_the_name_of_any_run_that_has_asked_for_it(tmp_path, monkeypatch, run):
+    monkeypatch.chdir(tmp_path)
+    bench = bench_of(tmp_path, {"policy": {"approve": True}})
+    bench.fail(task_of(bench, "describe"))
+    bench.worker.handle(task_of(bench, "describe").model_copy(update={"run": "second"}).model_dump_json())
+    assert "no experiment here has" in str(command("approve", "third", "--yes").exception)
+    assert command("approve", run, "--yes").exit_code == 0
+    bench.do(task_of(bench, "describe"))
+
+
 def test_a_run_waits_for_the_approval_and_then_ends_with_the_site(tmp_path, monkeypatch):
     sites = Federation(tmp_path, policy={"approve": True})
     approvals, send = Approvals(tmp_path / "north" / "private"), sites.send

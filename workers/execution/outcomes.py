@@ -4,14 +4,15 @@ import json
 
 from quorate.infra.bus import TaskFailed
 from quorate.infra.stream import Author, Entry, StreamWriter
-from quorate.schemas.errors import BlobMissing, GrantRefused, StillEncoding
+from quorate.schemas.errors import ApprovalPending, BlobMissing, GrantRefused, StillEncoding
 
 LATE: dict[type[Exception] | None, str] = {
     BlobMissing: "an input is no longer stored: ",
     GrantRefused: "a grant is not valid any more: ",
     StillEncoding: "",
+    ApprovalPending: "",
 }
-"""The errors of a task that has waited too long or needs more time, with the words that precede their message."""
+"""The errors of a task that has waited too long or must wait longer, with the words that precede their message."""
 
 
 class LastAnswer:
@@ -34,7 +35,7 @@ class LastAnswer:
             return TaskFailed("no answer reached the run: see the worker's log")
         answer = json.loads(last[1])
         if last[0] == "failure":
-            prefix = "refused: " if answer.get("refused") else LATE.get(error_type, "")
+            prefix = LATE.get(error_type, "refused: " if answer.get("refused") else "")
             return TaskFailed(prefix + answer["message"], error_type in LATE)
         results = answer.get("results", ())
         if failed := [result for result in results if result.get("failed")]:

@@ -38,7 +38,8 @@ def as_agreed(experiment: Experiment, site: SiteData) -> Experiment:
     """The experiment without `use_all_labels`, if the site's policy or its owner's approval does not cover that."""
     if not experiment.use_all_labels:
         return experiment
-    is_approved = not site.policy.approve or Approvals(site.private).is_approved(experiment_hash(experiment))
+    approvals = Approvals(site.private)
+    is_approved = not site.policy.approve or approvals.is_approved(experiment_hash(approvals.as_asked(experiment)))
     return experiment.with_all_labels(site.policy.allows_folds and is_approved)
 
 
@@ -67,6 +68,18 @@ class Approvals:
     def covers(self, experiment: Experiment) -> bool:
         """Whether the owner has approved the experiment with `use_all_labels` or without. See `as_agreed`."""
         return any(map(self.is_approved, _both_hashes(experiment)))
+
+    def as_asked(self, experiment: Experiment) -> Experiment:
+        """The experiment with the `evaluate.tuning_images` of its request. A run drops that key for an older site."""
+        hashes = _both_hashes(experiment)
+        if experiment.evaluate.tuning_images or any(exists(self.folder / f"{sha256}.json") for sha256 in hashes):
+            return experiment
+        with suppress(ConfigError):
+            for sha256, request in self.requests().items():
+                tuned = experiment.with_tuning_images(request.experiment.evaluate.tuning_images)
+                if sha256 in _both_hashes(tuned):
+                    return tuned
+        return experiment
 
     def request(self, run: str, experiment: Experiment) -> None:
         """Put an experiment on the list, unless it is there. Raises StoreError."""

@@ -54,14 +54,15 @@ class Gate:
 
     def admit(self, task: Task, experiment: Experiment) -> None:
         """Check a task before any work is done for it. Raises Refused (ApprovalPending), StoreError."""
-        sha256 = experiment_hash(experiment)
+        asked = self._approvals.as_asked(experiment)
+        sha256 = experiment_hash(asked)
         self._facts |= {"method": experiment.method.name[:256], "experiment": sha256}
         refusals.raise_first(refusals.of_task(self.site, task, experiment))
         self._check_budget(experiment)
-        if self._approvals.refuses(experiment):
+        if self._approvals.refuses(asked):
             raise Refused(f"its owner has refused experiment {sha256[:SHOWN]}")
-        if self.site.policy.approve and not self._approvals.covers(experiment):
-            self._approvals.request(task.run, experiment)
+        if self.site.policy.approve and not self._approvals.covers(asked):
+            self._approvals.request(task.run, asked)
             message = f"the owner has not approved experiment {sha256[:SHOWN]} yet"
             raise ApprovalPending(message, hint=f"at the site: quorate approve {sha256[:SHOWN]}")
         self._admitted = experiment

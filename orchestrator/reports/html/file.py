@@ -18,11 +18,16 @@ if TYPE_CHECKING:
 
 def write_page(timeline: RunTimeline, events: Sequence[Event], path: Path, pictures: "Sequence[Picture]" = ()) -> None:
     """Write the page of a run. Raises ConfigError if a library is missing, or if the file cannot be written."""
+    _write(page_text(timeline, events, pictures), path)
+
+
+def page_text(timeline: RunTimeline, events: Sequence[Event], pictures: "Sequence[Picture]" = ()) -> str:
+    """The page of a run. Raises ConfigError if a library is missing."""
     require_extra("a page", "jinja2", "matplotlib")
     from quorate.orchestrator.reports.html import data, page  # noqa: PLC0415
 
     timeline, events = shortened((timeline, list(events)), short_names_in(events))
-    _write(page.render(data.page_data(timeline, events), pictures), path)
+    return page.render(data.page_data(timeline, events), pictures)
 
 
 def write_comparison(comparison: Comparison, journals: Mapping[str, Sequence[Event]], path: Path) -> None:

@@ -1,0 +1,149 @@
+"""Reads the state of a federation again and again, in the background, so that a dead store holds up no request."""
+
+import threading
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+
+from pydantic import ValidationError
+
+from quorate.infra.access.key_folder import KeyFolder
+from quorate.infra.settings import Settings
+from quorate.infra.sites._expiry import expiry_warning
+from quorate.infra.sites._moves import move_warning
+from quorate.infra.sites.status import SiteStatus, site_statuses
+from quorate.orchestrator.monitoring.actions import Action
+from quorate.orchestrator.reports.run_catalog import RunCatalog
+from quorate.orchestrator.service.overview import actions_here
+from quorate.orchestrator.service.spool import Spool
+from quorate.orchestrator.status import run_rows
+from quorate.orchestrator.status.grid import Grid, grid_of
+from quorate.orchestrator.status.run_rows import Row
+from quorate.orchestrator.storage.outages import TRANSIENT
+from quorate.schemas.errors import QuorateError
+from quorate.schemas.short_names import shortened
+from quorate.schemas.timeline import RunTimeline
+
+WAIT_S = 2.0
+"""How long a request waits for new data before it takes the last ones."""
+REST = 4
+"""The pause after a reading is this multiple of its CPU time, so that watching takes at most a fifth of a core."""
+ENDED_S = 30.0
+"""What is known of a run that has ended this long ago is kept for as long."""
+GRIDS = 8
+"""The most running runs that get a grid."""
+
+
+@dataclass(frozen=True)
+class Detail:
+    """A run with its grid. Owners have their short names."""
+
+    row: Row
+    run: RunTimeline
+    grid: Grid
+
+
+@dataclass(frozen=True)
+class Snapshot:
+    """What was read. at: when the runs were, in Unix seconds; None before that has worked.
+
+    stored: the runs that have a report or a journal. problems: what could not be read.
+    """
+
+    at: float | None = None
+    to_do: list[str] = field(default_factory=list)
+    sites: list[SiteStatus] = field(default_factory=list)
+    rows: list[Row] = field(default_factory=list)
+    details: list[Detail] = field(default_factory=list)
+    stored: frozenset[str] = frozenset()
+    problems: list[str] = field(default_factory=list)
+
+
+class Snapshots:
+    """The snapshots of the coordinator in this folder. Nothing is read while nobody asks."""
+
+    def __init__(self, settings: Settings) -> None:
+        self._settings, self._spool, self._catalog = settings, Spool(), RunCatalog(settings)
+        self._latest, self._next_at = Snapshot(), 0.0
+        self._lock, self._reader = threading.Lock(), threading.Thread()
+        self._ended: dict[str, tuple[float, Row]] = {}
+        self._catalogs: dict[str, RunCatalog] = {}  # each keeps the journal of one run
+
+    def latest(self) -> Snapshot:
+        """A new snapshot, or the last one if reading takes too long."""
+        with self._lock:
+            if not self._reader.is_alive() and time.monotonic() >= self._next_at:
+                self._reader = threading.Thread(target=self._read, name="snapshot", daemon=True)
+                self._reader.start()
+        if self._reader.is_alive():
+            self._reader.join(WAIT_S)
+        return self._latest
+
+    def _read(self) -> None:
+        """If a store fails, the runs stay as they were. Who has to act is still read: the disk may be full."""
+        to_do, problems, warnings = actions_here(self._spool, self._settings), list[str](), list[str]()
+        found = self._latest
+        try:
+            if self._settings.keys:
+                keys = Path(self._settings.keys)
+                found = replace(found, sites=site_statuses(self._settings, KeyFolder(keys).sites()))
+                warnings += filter(None, (expiry_warning(keys), move_warning(keys)))
+            found = self._with_runs(found, to_do, problems)
+        except (QuorateError, OSError) as e:
+            problems.append(str(e))
+        to_do += run_rows.actions_of(found.rows)
+        self._latest = replace(found, to_do=[*map(str, to_do), *warnings], problems=problems)
+        self._next_at = time.monotonic() + REST * time.thread_time()
+
+    def _with_runs(self, found: Snapshot, to_do: list[Action], problems: list[str]) -> Snapshot:
+        self._catalog.problem, rows, details = "", [], []
+        stored = frozenset(self._catalog.names())
+        for name in sorted(stored | {job.name for job in self._spool.jobs()}):
+            with _noting(name, problems):
+                rows.append(self._row(name, to_do, is_stored=name in stored))
+        rows.sort(key=lambda row: (row.run.status != "running", -(row.run.began or time.time())))
+        for row in _with_grids([row for row in rows if row.run.run in stored]):
+            with _noting(row.run.run, problems):
+                details.append(self._detail(row))
+        self._catalogs = {detail.run.run: self._catalogs[detail.run.run] for detail in details}
+        problems += filter(None, [self._catalog.problem])
+        return replace(found, at=time.time(), rows=rows, details=details, stored=stored)
+
+    def _row(self, name: str, to_do: list[Action], *, is_stored: bool) -> Row:
+        now = time.time()
+        self._ended = {run: kept for run, kept in self._ended.items() if now < kept[0] + ENDED_S}
+        if name in self._ended and not self._spool.job(name).is_open():
+            return self._ended[name][1]
+        row = run_rows.row_of(self._catalog, self._spool, name, to_do, is_stored=is_stored)
+        if row.run.has_ended and (row.run.last or now) < now - ENDED_S:
+            self._ended[name] = now, row
+        return row
+
+    def _detail(self, row: Row) -> Detail:
+        if known := next((d for d in self._latest.details if d.row == row and d.run.has_ended), None):
+            return known
+        name = row.run.run
+        catalog = self._catalogs.setdefault(name, RunCatalog(self._settings))
+        catalog.problem = ""
+        run = shortened(catalog.timeline(name), catalog.short_names(name))
+        return Detail(row, run, grid_of(run))
+
+
+def _with_grids(rows: list[Row]) -> list[Row]:
+    """The running runs, and of the others the one with the latest event."""
+    running = [row for row in rows if row.run.status == "running"]
+    others = sorted((row for row in rows if row.run.status != "running"), key=lambda row: row.run.last or 0.0)
+    return running[:GRIDS] + others[-1:]
+
+
+@contextmanager
+def _noting(run: str, problems: list[str]) -> Iterator[None]:
+    """Note a run that cannot be read, which must not hide the others. An outage concerns all, and is raised."""
+    try:
+        yield
+    except TRANSIENT:
+        raise
+    except (QuorateError, ValidationError) as e:
+        problems.append(f"{run}: {e}")

@@ -1,0 +1,198 @@
+"""The live page and Celery Flower in a browser, while three sites await an approval, are slow, die and return.
+
+Leaves docs/images/live-page.png when QUORATE_SCREENSHOTS is set (`make screenshots`).
+"""
+
+import os
+import re
+import signal
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+import urllib3
+import yaml
+from playwright.sync_api import Browser, Page, expect
+
+from quorate.infra.local.child_process import Child, wait_for
+from quorate.infra.site_access import read_environment
+from tests.stack.orders import Orders
+from tests.stack.servers import HANGS_S, eventually
+from tests.support.fork_server import run, start
+from tests.support.hospitals import BACKBONE
+from tests.support.toys import paint
+from tests.support.up_process import said, up
+
+pytestmark = [pytest.mark.stack, pytest.mark.timeout(900)]
+ROOT = Path(__file__).parents[2]
+METHOD = "tests.stack.plugins:Obedient"
+SITES = ("east", "north", "south")
+ROUNDS = {"versions": 3, "in_flight": 3, "quorum": 3, "floor": 3, "deadline_s": 600}
+
+
+class Federation:
+    """`quorate up` with three sites. The owner of east approves each experiment."""
+
+    def __init__(self, root: Path) -> None:
+        self.root, self.workers = root, dict[str, Child]()
+        self.url, self.password = re.search(r"(http://\S+)\s+user ops, password (\S+)", said(root)).groups()
+        self.orders, self.images = Orders(root / "orders"), paint(root / "images")
+
+    def type(self, *words: str, where: str = "") -> str:
+        env = os.environ | ({} if where else read_environment(self.root / ".quorate/up/env"))
+        done = run([sys.executable, "-m", "quorate", *words], cwd=self.root / where, env=env, timeout=HANGS_S)
+        assert done.returncode == 0, done.stdout + done.stderr
+        return done.stdout
+
+    def start_site(self, name: str) -> None:
+        (folder := self.root / name).mkdir(exist_ok=True)
+        site = {"data": {"params": {"root": str(self.images)}}, "private": "private", "plugins": [BACKBONE, METHOD]}
+        (folder / "site.yaml").write_text(yaml.safe_dump(site | {"policy": {"approve": name == "east"}}))
+        env = read_environment(self.root / f".quorate/up/sites/{name}.env")
+        command = [sys.executable, "-m", "quorate", "worker", "--site", name, "--data", "site.yaml"]
+        (folder / "worker.log").unlink(missing_ok=True)
+        self.workers[name] = worker = start("worker", command, folder, env=env, cwd=folder)
+        wait_for(lambda: '"event": "ready"' in worker.log.read_text(), worker, HANGS_S)
+
+    def submit(self, name: str, **changes: object) -> None:
+        method = {"name": METHOD, "params": {"orders": str(self.orders.folder)}}
+        experiment = {"name": "joint", "sites": SITES, "model": BACKBONE, "method": method, "rounds": ROUNDS}
+        (self.root / "joint.yaml").write_text(yaml.safe_dump(experiment | {"evaluate": {"every": 1}} | changes))
+        self.type("submit", "joint.yaml", "--name", name)
+
+    def ask_flower(self, path: str) -> dict:
+        login = urllib3.make_headers(basic_auth=f"ops:{self.password}")
+        return urllib3.request("GET", self.url + path, headers=login, timeout=HANGS_S).json()
+
+    def tasks(self, state: str) -> dict[str, str]:
+        """The causes of Flower's tasks in a state, by id."""
+        return {id: task["exception"] for id, task in self.ask_flower(f"/api/tasks?state={state}").items()}
+
+    def signal(self, part: str, number: int) -> None:
+        lines = (self.root / ".quorate/up/pids").read_text().splitlines()
+        os.kill(next(int(line.split()[0]) for line in lines if line.endswith(f" {part}")), number)
+
+
+@pytest.fixture(scope="module")
+def federation(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Federation]:
+    root = tmp_path_factory.mktemp("live")
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("PYTHONPATH", str(ROOT))
+        with up(root, "--workers", "0", *(f"--site={name}" for name in SITES)):
+            found = Federation(root)
+            try:
+                for name in SITES:
+                    found.start_site(name)
+                yield found
+            finally:
+                for worker in found.workers.values():
+                    worker.terminate()
+                for worker in found.workers.values():
+                    worker.stop()
+
+
+@pytest.fixture
+def page(browser: Browser, federation: Federation) -> Iterator[Page]:
+    """The live page. It is never loaded again, and must ask no other server."""
+    login = {"username": "ops", "password": federation.password}
+    context = browser.new_context(base_url=federation.url, http_credentials=login)
+    asked, shown = list[str](), context.new_page()
+    shown.on("request", lambda request: asked.append(request.url))
+    shown.goto("/federation")
+    yield shown
+    context.close()
+    assert all(url.startswith(federation.url) for url in asked)
+
+
+def cells(page: Page, owner: str, state: str, run: str = "jan"):
+    return page.locator(f"#run-{run} [data-owner={owner}] td.{state}")
+
+
+@pytest.mark.parametrize("path", ["/federation", "/federation/jan"])
+def test_nothing_is_shown_without_the_password(federation: Federation, path: str) -> None:
+    assert urllib3.request("GET", federation.url + path, timeout=HANGS_S).status == 401
+
+
+def test_the_page_and_flower_link_to_each_other(federation: Federation, page: Page) -> None:
+    assert f"{federation.url}/federation" in said(federation.root)
+    page.click("nav >> text=tasks")
+    expect(page.locator("#tasks-table")).to_be_visible()
+    page.click("nav >> text=Federation")
+    expect(page.locator("#sites tbody tr", has_text="online")).to_have_count(3)
+    assert page.request.post("/federation").status in (403, 405)
+    assert page.request.get("/federation/nothing").status == 404
+
+
+def test_a_site_awaits_its_owner_is_slow_dies_and_returns(federation: Federation, page: Page) -> None:
+    with federation.orders.tell("wait", "south", 1):
+        federation.submit("jan")
+        expect(page.locator("#to-do")).to_contain_text("at east: approve or refuse run jan")
+        eventually(lambda: len(federation.tasks("RETRY")) > 1, "east has been asked twice")
+        assert federation.tasks("FAILURE") == {}
+        federation.type("approve", "jan", "--yes", where="east")
+
+        expect(cells(page, "north", "counted")).to_have_count(2)
+        expect(cells(page, "south", "working")).to_have_count(1)
+        expect(page.locator("#runs .waits")).to_have_text(re.compile(r"^waiting for south[^,]*$"))
+        expect(page.locator("#to-do")).to_have_text("Nobody has to act.")
+        expect(page.locator("#run-jan .facts")).to_contain_text(re.compile(r"accuracy, mean\s*\d+\.\d %"))
+        assert "It is waiting for south" in federation.type("report", "jan")
+
+        os.killpg(federation.workers["south"].process.pid, signal.SIGKILL)
+        expect(cells(page, "south", "lost")).to_have_attribute("title", "version 2: lost (worker gone)")
+        expect(page.locator("#sites tr", has_text="south")).to_contain_text("offline")
+        expect(page.locator("#run-jan [data-owner=south]")).to_contain_text("offline")
+        ((lost, cause),) = federation.tasks("FAILURE").items()
+        assert lost.startswith("south:jan:") and cause == "lost: worker gone"
+        workers = {row["hostname"].partition("@")[0]: row for row in federation.ask_flower("/?json=1")["data"]}
+        assert (workers["south"]["task-failed"], workers["south"]["status"]) == (1, False)
+        assert "orchestrator" not in workers
+
+    federation.start_site("south")
+    expect(page.locator("#runs tbody tr")).to_contain_text("finished")
+    expect(cells(page, "south", "counted")).to_have_count(3)
+    expect(page.locator("#sites tr", has_text="south")).to_contain_text("online")
+    assert federation.tasks("STARTED") == {}
+    page.click("#run-jan >> text=report")
+    expect(page.locator(".standing")).to_contain_text("finished, version 3")
+
+
+def test_no_task_stays_started_after_its_run_has_ended(federation: Federation, page: Page) -> None:
+    with federation.orders.tell("wait", "north", 0):
+        federation.submit("feb")
+        expect(page.locator("#run-feb [data-owner=north] td.working")).to_have_count(1)
+        federation.type("cancel", "feb")
+        eventually(lambda: not federation.tasks("STARTED"), "Flower knows that the run has ended")
+        revoked = federation.tasks("REVOKED")
+        assert "its run has ended" in [cause for id, cause in revoked.items() if "north:feb" in id]
+
+
+@pytest.mark.parametrize(("part", "words"), [("s3", "the runs were last read"), ("flower", "has not answered since")])
+def test_the_page_says_when_it_is_stale(federation: Federation, page: Page, part: str, words: str) -> None:
+    expect(page.locator("#to-do")).to_have_text("Nobody has to act.")
+    federation.signal(part, signal.SIGSTOP)
+    try:
+        expect(page.locator(".alarm:visible", has_text="This page is stale")).to_contain_text(words)
+    finally:
+        federation.signal(part, signal.SIGCONT)
+    expect(page.locator(".alarm:visible")).to_have_count(0)
+
+
+@pytest.mark.skipif(not os.environ.get("QUORATE_SCREENSHOTS"), reason="it only takes the picture for the manual")
+def test_the_picture_of_a_slow_and_a_dead_site(federation: Federation, page: Page) -> None:
+    rounds = {"versions": 20, "in_flight": 3, "quorum": 2, "floor": 2, "max_staleness": 20, "grace_s": 1.5}
+    tell = federation.orders.tell
+    with tell("wait", "east", 4) as slow, tell("wait", "south", 10), tell("wait", "north", 13):
+        federation.submit("march", rounds=rounds, model="small")
+        expect(page.locator("#to-do")).to_contain_text("approve or refuse")
+        federation.type("approve", "march", "--yes", where="east")
+        federation.orders.trains("north", 6)
+        slow.unlink()
+        federation.orders.trains("south", 10)
+        federation.orders.trains("north", 11)
+        os.killpg(federation.workers["south"].process.pid, signal.SIGKILL)
+        expect(cells(page, "south", "lost", "march")).to_have_count(1)
+        expect(page.locator("#to-do")).to_contain_text("Offline: south")
+        page.set_viewport_size({"width": 1000, "height": 720})
+        page.screenshot(path=ROOT / "docs/images/live-page.png")

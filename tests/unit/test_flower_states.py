@@ -1,0 +1,62 @@
+"""What Celery Flower makes of the tasks that no worker ends."""
+
+import asyncio
+import time
+from typing import Any
+
+import pytest
+from celery.events.state import State
+
+from quorate.infra.bus import ORCHESTRATOR
+from quorate.infra.celery_flower import RUN_ENDED, TaskStates
+from quorate.schemas.errors import ConfigError
+from tests.support.site_federation import command
+
+ID = "north:jan:v1.north:1"
+
+
+def tell(tasks: TaskStates, kind: str, uuid: str = ID, hostname: str = "north@a", **fields: Any) -> Any:
+    times = {"timestamp": time.time(), "local_received": time.time(), "clock": 1}
+    tasks.take({"type": f"task-{kind}", "uuid": uuid, "hostname": hostname, **times, **fields})
+    return tasks.state.tasks[uuid]
+
+
+def give_up(tasks: TaskStates) -> Any:
+    return tell(tasks, "failed", hostname=ORCHESTRATOR, exception="lost: worker gone")
+
+
+def test_a_lost_task_fails_at_its_worker_which_gets_no_heartbeat_from_that() -> None:
+    tasks = TaskStates(State(), bool)
+    beats = list(tell(tasks, "started").worker.heartbeats)
+    task = give_up(tasks)
+    assert (task.state, task.exception, task.worker.hostname) == ("FAILURE", "lost: worker gone", "north@a")
+    assert task.worker.heartbeats == beats and list(tasks.state.workers) == ["north@a"]
+
+
+def test_a_task_that_no_worker_has_seen_fails_too_and_is_sorted_among_the_newest() -> None:
+    task = give_up(TaskStates(State(), bool))
+    assert task.state == "FAILURE" and task.received == task.failed
+
+
+@pytest.mark.parametrize(("kind", "state"), [("succeeded", "SUCCESS"), ("failed", "FAILURE"), ("retried", "RETRY")])
+def test_the_end_that_a_worker_has_told_stays(kind: str, state: str) -> None:
+    tasks = TaskStates(State(), bool)
+    tell(tasks, kind, exception="its own")
+    assert (give_up(tasks).state, tasks.state.tasks[ID].exception) == (state, "its own")
+
+
+def test_only_tasks_of_ended_runs_are_revoked_and_only_at_the_second_sweep() -> None:
+    tasks = TaskStates(State(), {"jan"}.__contains__)
+    ended = [ID, "jan:v1.client-0:12", "keys:jan:0a1b2c3d", "keys:jan:01234567"]
+    others = ["jan:feb:v1.jan:1", "feb:v1.jan:1", "jan:feb:0a1b2c3d", "", "a:b"]
+    for uuid in (*ended, *others):
+        tell(tasks, "started", uuid)
+    for revoked in ([], ended):
+        asyncio.run(tasks.sweep())
+        shown = {uuid: task.exception for uuid, task in tasks.state.tasks.items() if task.state != "STARTED"}
+        assert shown == dict.fromkeys(revoked, RUN_ENDED)
+
+
+def test_flower_starts_only_with_a_broker() -> None:
+    refusal = command("flower").exception
+    assert isinstance(refusal, ConfigError) and "QUORATE_BUS" in refusal.hint

@@ -1,0 +1,83 @@
+"""The grid of owners by versions, and the page that shows it."""
+
+import re
+from dataclasses import replace
+
+from quorate.infra.sites.status import SiteStatus
+from quorate.orchestrator.status import grid
+from quorate.orchestrator.status.grid import grid_of
+from quorate.orchestrator.status.live_page import STALE_S, render
+from quorate.orchestrator.status.run_rows import Row
+from quorate.orchestrator.status.snapshot import Detail, Snapshot
+from quorate.schemas.events import WaitingEvent
+from quorate.schemas.timeline import LateUpdate, MissingUpdate, Resending, RunTimeline, TimelineRound
+
+NOW = 1_800_000_000.0
+
+
+def run_of(*rounds: dict, owners: tuple[str, ...] = ("a", "b"), **more) -> RunTimeline:
+    """A running run; the last round is open."""
+    *closed, opened = (TimelineRound(version=number, **facts) for number, facts in enumerate(rounds, 1))
+    facts = {"run": "jan", "status": "running", "participants": {owner: owner for owner in owners}} | more
+    return RunTimeline(rounds=tuple(closed), open=opened, version=len(closed), versions=99, **facts)
+
+
+def states_of_b(run: RunTimeline) -> list[str]:
+    return [cell.state for cell in grid_of(run).rows[1].cells]
+
+
+def snapshot_of(run: RunTimeline, **more) -> Snapshot:
+    row = Row(run, (0.5, 0.25), "")
+    return Snapshot(at=NOW, rows=[row], details=[Detail(row, run, grid_of(run))], stored=frozenset({run.run}), **more)
+
+
+def test_rounds_close_without_a_slow_owner_until_it_counts_late() -> None:
+    late = {"late": [LateUpdate(client="b", lag=2)]}
+    run = run_of({"counted": ["b"]}, {"without": ["b"]}, {}, late, {}, {"without": ["b"], "working": ["b"]})
+    assert states_of_b(run) == ["counted", "without", "without", "late", "", "working"]
+
+
+def test_a_task_that_is_sent_again_is_lost_until_a_worker_begins_it() -> None:
+    resent = {"without": ["b"], "resent": [Resending(task="t", attempt=2, reason="worker gone", clients=("b",))]}
+    assert states_of_b(run_of(resent)) == ["lost"]
+    assert states_of_b(run_of(resent | {"working": ["b"]})) == ["working"]
+    assert states_of_b(run_of(resent, {}, {"without": ["b"]})) == ["lost", "without", "asked"]
+
+
+def test_an_owner_that_was_given_up_owes_nothing_and_neither_does_one_of_another_variant() -> None:
+    lost = {"without": ["b"], "lost": [MissingUpdate(client="b", task="t", reason="deadline")]}
+    assert states_of_b(run_of(lost, {}, {})) == ["lost", ""]
+    run = run_of({"without": ["b"], "group": "x"}, {"group": "y"}, {"group": "x"}, {})
+    assert states_of_b(run) == ["without", "", "without"]
+
+
+def test_nobody_works_in_a_run_that_has_ended() -> None:
+    assert states_of_b(run_of({"without": ["b"]}, status="cancelled")) == ["without"]
+
+
+def test_of_a_hundred_owners_those_that_hold_the_run_up_come_first_and_the_others_are_folded() -> None:
+    owners = tuple(f"site-{number:03}" for number in range(100))
+    lost = [MissingUpdate(client=owners[99], task="t", reason="deadline")]
+    opened = {"counted": owners[:98], "without": owners[98:99], "working": owners[98:99], "lost": lost}
+    page = render(snapshot_of(run_of(*[{"counted": owners}] * 50, opened, owners=owners)), NOW)
+    shown, folded = (re.findall(r'data-owner="(.*?)"', part) for part in page.split('<details id="owners-jan">'))
+    assert shown[:3] == ["site-099", "site-098", "site-000"] and len(shown) == grid.UNFOLDED
+    assert sorted(shown + folded) == list(owners)
+    assert page.count('title="version 51: ') == 100 and f'title="version {51 - grid.VERSIONS}: ' not in page
+
+
+def test_what_sites_say_stays_text() -> None:
+    markup = '"><img src=x>'
+    lost = [MissingUpdate(client="b", task="t", reason=markup)]
+    run = run_of({"lost": lost}, waiting=WaitingEvent(who=(markup,)))
+    sites = [SiteStatus("b", "site", 1, version=markup, device=markup)]
+    page = render(snapshot_of(run, sites=sites, to_do=[markup], problems=[markup]), NOW)
+    assert "<img" not in page and page.count("&lt;img src=x&gt;") == 7
+
+
+def test_old_or_partial_data_are_called_that_and_give_no_all_clear() -> None:
+    fresh = snapshot_of(run_of({"counted": ["a"]}))
+    assert "Nobody has to act" in render(fresh, NOW) and "were last read" not in render(fresh, NOW)
+    old, partial = render(fresh, NOW + STALE_S + 1), render(replace(fresh, problems=["no Redis"]), NOW)
+    assert "were last read" in old and "missing: no Redis" in partial
+    assert "Nobody has to act" not in old + partial + render(Snapshot(), NOW)
