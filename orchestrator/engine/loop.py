@@ -291,6 +291,8 @@ class Loop:
         self.shown_troubles = dict(self.state.troubles), dict(self.state.refused)
         if not self.virtual:
             waiting = awaited_clients.in_round(self.state, self.clock.now(), self.attendance.monitor.offline_at)
+            if waiting and self.plan.experiment.simulate:
+                waiting.facts["simulated"] = self.state.training_clients()
             self.journal.announce(awaited_clients.with_troubles(waiting, self.state, self.run))
 
     # --- housekeeping

@@ -21,7 +21,7 @@ from quorate.infra.settings import Settings
 from quorate.infra.state import StateStore
 from quorate.infra.stream import Entry
 from quorate.orchestrator.reports.absences import saved_report
-from quorate.orchestrator.reports.timeline import OpenRound, TimelineBuilder
+from quorate.orchestrator.reports.timeline import OpenRound, TimelineBuilder, without_delayed
 from quorate.orchestrator.storage import keys
 from quorate.orchestrator.storage.commits import LARGEST_EXPERIMENT, Commits, JournalReader
 from quorate.orchestrator.storage.journal import read_ends, read_journal, read_short_names
@@ -155,7 +155,8 @@ class RunCatalog:
         """The run with whom it waits for; or as cancelled, if that was asked for and no loop is there to record it."""
         if run.status == "running":
             waiting = self._try(lambda: read_waiting(self.state, run.run, run.version))
-            return run.model_copy(update={"waiting": waiting})
+            opened = without_delayed(run.open, waiting.simulated) if run.open and waiting else run.open
+            return run.model_copy(update={"waiting": waiting, "open": opened})
         if run.status != "unfinished":
             return run
         if not self._try(lambda: self.state.flagged(run.run, "cancel")):

@@ -250,3 +250,15 @@ class OpenRound:
     def _lose(self, task_id: str, reason: str) -> None:
         clients = self.tasks[task_id].clients if task_id in self.tasks else ()
         self.lost += [MissingUpdate(client=client, task=task_id, reason=reason) for client in clients]
+
+
+def without_delayed(opened: TimelineRound, clients: Iterable[str]) -> TimelineRound:
+    """The open round, in which these clients are still working if their updates have arrived ahead of their time."""
+    delayed = {*opened.counted, *(update.client for update in opened.late)}.intersection(clients)
+    changes = {
+        "counted": tuple(client for client in opened.counted if client not in delayed),
+        "late": tuple(update for update in opened.late if update.client not in delayed),
+        "without": tuple(sorted({*opened.without, *delayed})),
+        "working": tuple(sorted({*opened.working, *delayed})),
+    }
+    return opened.model_copy(update=changes)

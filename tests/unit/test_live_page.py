@@ -4,6 +4,7 @@ import re
 from dataclasses import replace
 
 from quorate.infra.sites.status import SiteStatus
+from quorate.orchestrator.reports.timeline import without_delayed
 from quorate.orchestrator.status import grid
 from quorate.orchestrator.status.grid import grid_of
 from quorate.orchestrator.status.live_page import STALE_S, render
@@ -49,6 +50,12 @@ def test_an_owner_that_was_given_up_owes_nothing_and_neither_does_one_of_another
     assert states_of_b(run_of(lost, {}, {})) == ["lost", ""]
     run = run_of({"without": ["b"], "group": "x"}, {"group": "y"}, {"group": "x"}, {})
     assert states_of_b(run) == ["without", "", "without"]
+
+
+def test_a_simulated_owner_works_until_its_delay_is_over() -> None:
+    run = run_of({"counted": ["a", "b"]})
+    assert states_of_b(run.model_copy(update={"open": without_delayed(run.open, ["b"])})) == ["working"]
+    assert without_delayed(run.open, ["b"]).counted == ("a",)
 
 
 def test_nobody_works_in_a_run_that_has_ended() -> None:
