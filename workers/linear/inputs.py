@@ -84,8 +84,8 @@ class _Kept:
 
     def sums(self, rows: torch.Tensor) -> torch.Tensor:
         """Return rows X: (A, N) -> (A, D)."""
-        total = rows.new_zeros(len(rows), self._blocks[0].shape[1])
-        for some, x in zip(rows.split([len(x) for x in self._blocks], dim=1), self._blocks, strict=True):
+        total, sizes = rows.new_zeros(len(rows), self._blocks[0].shape[1]), [len(x) for x in self._blocks]
+        for some, x in zip(torch.split(rows, sizes, dim=1), self._blocks, strict=True):
             total.addmm_(some, x)
         return total
 
