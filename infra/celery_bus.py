@@ -93,7 +93,8 @@ class CeleryBus:
             return
         site = f"{task.site}:" if self.keys and task.site else ""  # as the relay names it
         fields = {"name": TASK, "args": task_label(task.base, task.clients, task.kind), "kwargs": "{}"}
-        fields |= {"uuid": site + celery_id(run, task.task_id, task.attempt), "exception": f"lost: {cause}"}
+        fields["site"] = task.site or "pool"
+        fields |= {"uuid": site + celery_id(run, task.task_id, task.attempt), "exception": f"given up: {cause}"}
         with suppress(KombuError, RedisError, OSError), self._app.events.default_dispatcher(ORCHESTRATOR) as events:
             events.send("task-failed", **fields)
 

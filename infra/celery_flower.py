@@ -32,9 +32,13 @@ DEFAULTS = {
 HOME = "federation"
 """The path of the page to which Flower's menu leads."""
 SWEEP_S = 5.0
+FAILED_KEPT_S = 86_400.0
+"""How long a dead worker stays listed after a failure."""
 RUN_ENDED = "its run has ended"
 
 _UNDER_WAY = (states.RECEIVED, states.STARTED)
+_NO_HEARTBEAT = {"local_received": None}
+"""With a time of arrival, an event counts as a heartbeat of its worker."""
 _MENU_ITEM = (
     '<li class="nav-item"><a class="nav-link" href="{{ reverse_url(\'main\') }}' + HOME + '">Federation</a></li>'
 )
@@ -67,12 +71,14 @@ class TaskStates:
         if event.get("hostname") != ORCHESTRATOR:
             self.state.event(event)
         elif task is None:
-            self.state.event(event | {"received": event["timestamp"]})  # Flower sorts by it
+            unseen = {"hostname": self._worker_of(event["site"]), "received": event["timestamp"]}  # Flower sorts by it
+            self.state.event(event | unseen | _NO_HEARTBEAT)
         elif task.state in _UNDER_WAY:
             self._end(task, event["type"], event["exception"])
 
     async def sweep(self) -> None:
-        """Revoke the tasks that stay under way although their run has ended."""
+        """Revoke the tasks that stay under way although their run has ended, and keep failures in sight."""
+        self._keep_failed_workers()
         earlier, self.suspects = self.suspects, {task.uuid for task in self._under_way()}
         runs = {_run_of(uuid) for uuid in earlier & self.suspects}
         ended = await IOLoop.current().run_in_executor(None, lambda: set(filter(self.has_ended, runs)))
@@ -80,13 +86,27 @@ class TaskStates:
             if task.uuid in earlier and _run_of(task.uuid) in ended:
                 self._end(task, "task-revoked", RUN_ENDED)
 
+    def _worker_of(self, site: str) -> str:
+        """The name of the worker of a site, or of the pool, that was heard last."""
+        own = [worker for name, worker in self.state.workers.items() if name.startswith(f"{site}@")]
+        latest = max(own, key=lambda worker: max(worker.heartbeats, default=0), default=None)
+        return latest.hostname if latest else f"{site}@none"
+
+    def _keep_failed_workers(self) -> None:
+        """Flower hides a worker that has been silent for some time, and its failures then leave the total."""
+        now = time()
+        failed = (task for task in self.state.tasks.values() if task.state == states.FAILURE)
+        for name in {task.worker.hostname for task in failed if now - task.failed < FAILED_KEPT_S}:
+            if (worker := self.state.workers.get(name)) and not worker.alive:
+                worker.heartbeats.clear()  # Flower then goes by its timestamp
+                worker.timestamp = now
+
     def _under_way(self) -> list[Any]:
         return [task for task in self.state.tasks.values() if task.state in _UNDER_WAY]
 
     def _end(self, task: Any, kind: str, cause: str) -> None:
         event = {"type": kind, "uuid": task.uuid, "hostname": task.worker.hostname, "exception": cause}
-        # With a time of arrival, the event would count as a heartbeat of the worker.
-        self.state.event(event | {"timestamp": time(), "clock": task.clock, "local_received": None})
+        self.state.event(event | {"timestamp": time(), "clock": task.clock} | _NO_HEARTBEAT)
 
 
 def _run_of(uuid: str) -> str:
@@ -102,6 +122,7 @@ class _Flower(Flower):  # type: ignore[misc]
             raise ConfigError("Celery Flower needs a password", hint="set FLOWER_BASIC_AUTH=ops:PASSWORD")
         super().__init__(template_loader=_MenuLoader(settings["template_path"]), **settings)
         routes = [web.url(f"/{path}", _Page, {"make": make}) for path, make in pages.items()]
+        routes.append(web.url(f"/{HOME}/", web.RedirectHandler, {"url": f"../{HOME}"}))
         prefix = options.url_prefix
         self.add_handlers(".*", [rewrite_handler(route, prefix) for route in routes] if prefix else routes)
         tasks = TaskStates(self.events.state, has_ended)

@@ -297,6 +297,7 @@ class WaitingEvent(Facts):
     """The loop waits for `who` and `more` others, for `left_s` at most. The journal does not keep this event.
 
     troubles: by site, also of those that the run can do without.
+    sites: all at which it waits for somebody.
     simulated: in a simulation with delays, the clients that still train by its clock, although a worker may be done.
     """
 
@@ -305,6 +306,7 @@ class WaitingEvent(Facts):
     left_s: float = 0.0
     paused: bool = False
     troubles: dict[str, Trouble] = {}
+    sites: tuple[str, ...] = ()
     simulated: tuple[str, ...] = ()
 
 

@@ -115,8 +115,9 @@ class RunTimeline(Frozen):
     open: TimelineRound | None = Field(default=None, description="the open round; of a failed run, its last one")
     report: Report | None = None
     participants: dict[Name, str] = Field(
-        default={}, exclude=True, description="the site of each owner, and the sites that have no owner yet"
+        default={}, exclude=True, description="the site of each owner; empty if it is simulated"
     )
+    silent: tuple[Name, ...] = Field(default=(), exclude=True, description="the sites that have no owner yet")
     waiting: WaitingEvent | None = Field(default=None, exclude=True, description="for whom its loop waits now")
 
     @property

@@ -29,7 +29,7 @@ def at_start(
 
     excuses: why tasks were postponed.
     """
-    who = []
+    who, sites = [], []
     for task in tasks:
         activity = activity_of(task)
         if task.kind == "encode" and not (activity and activity.work == "reading features"):
@@ -37,7 +37,8 @@ def at_start(
         name = f"site {task.site}" if task.site else "the pool"
         why = (excuses or {}).get(task.task_id, "no worker has taken the task yet")
         who.append(f"{name} ({why})" if task.started_at is None else _doing(name, activity))
-    return _waiting(who, now, 0, until)
+        sites.append(task.site)
+    return _waiting(who, sites, now, 0, until)
 
 
 def in_round(state: RunState, now: float, offline_at: Callable[[str | None], float] = lambda _: inf) -> Event | None:
@@ -53,14 +54,19 @@ def in_round(state: RunState, now: float, offline_at: Callable[[str | None], flo
         return paused
     groups = () if state.has_last_version() else state.rounds
     if slow := [task for group in groups for task in stragglers.awaited_tasks(state, group, now)]:
-        return _waiting(_names(state, slow), now, state.version, end_of(slow))
+        return _waiting(_names(state, slow), _sites(slow), now, state.version, end_of(slow))
     asked = [task for task in state.open.values() if task.kind == "train" and not state.lag(task)]
     if asked and groups:
         deadline = max(state.rounds[task.group].opened_at for task in asked) + state.spec.deadline_s
-        return _waiting(_names(state, asked), now, state.version, deadline)
+        return _waiting(_names(state, asked), _sites(asked), now, state.version, deadline)
     tasks = [task for task in state.open.values() if task.kind in ("evaluate", "merge")]
     who = [f"{'the evaluation' if t.kind == 'evaluate' else 'the merge'} by {t.site or 'the pool'}" for t in tasks]
-    return _waiting(list(map(_doing, who, map(state.activity_of, tasks))), now, state.version, end_of(tasks))
+    who = list(map(_doing, who, map(state.activity_of, tasks)))
+    return _waiting(who, _sites(tasks), now, state.version, end_of(tasks))
+
+
+def _sites(tasks: Iterable[OpenTask]) -> list[str | None]:
+    return [task.site for task in tasks]
 
 
 def _names(state: RunState, tasks: Iterable[OpenTask]) -> list[str]:
@@ -83,8 +89,9 @@ def _doing(name: str, activity: Activity | None) -> str:
 def in_pause(tasks: TaskState, now: float) -> Event | None:
     """The sites for which the run pauses and that are not back yet; None if there are none."""
     idle = {task.site for task in tasks.open.values() if task.started_at is None or task.task_id in tasks.excuses}
-    who = _with_reasons(tasks, (site for site in tasks.awaited_sites(now) if site in idle), {})
-    return _waiting(who, now, tasks.version, tasks.pause.until, paused=True) if tasks.pause else None
+    sites = [site for site in tasks.awaited_sites(now) if site in idle]
+    who = _with_reasons(tasks, sites, {})
+    return _waiting(who, sites, now, tasks.version, tasks.pause.until, paused=True) if tasks.pause else None
 
 
 def with_troubles(waiting: Event | None, tasks: TaskState, run: str = "NAME") -> Event | None:
@@ -111,8 +118,11 @@ def _with_reasons(tasks: TaskState, sites: Iterable[str], news: Mapping[str, str
     return [f"{site} ({news.get(site) or said.get(site) or 'no answer'})" for site in sorted(sites)]
 
 
-def _waiting(who: Sequence[str], now: float, version: int, until: float, **more: bool) -> Event | None:
+def _waiting(
+    who: Sequence[str], sites: Iterable[str | None], now: float, version: int, until: float, **more: bool
+) -> Event | None:
     if not who:
         return None
     facts = {"who": who[:NAMED], "more": max(0, len(who) - NAMED), "left_s": max(0.0, until - now), **more}
+    facts["sites"] = sorted(set(filter(None, sites)))
     return Event(event="waiting", at=now, wall=time.time(), version=version, facts=facts)

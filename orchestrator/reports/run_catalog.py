@@ -253,6 +253,7 @@ def _timeline(
         rounds=rounds,
         open=opened,
         report=report,
-        participants={owner: known.site_of(owner) for owner in (*known.clients, *known.silent_sites())},
+        participants={owner: known.site_of(owner) for owner in known.clients},
+        silent=tuple(sorted(known.silent_sites())),
         **{"versions": builder.versions or experiment.get("rounds", {}).get("versions", version), **more},
     )

@@ -3,7 +3,9 @@
 from collections.abc import Iterator
 from dataclasses import dataclass
 
+from quorate.orchestrator.formatting import percent
 from quorate.orchestrator.reports.html.data import outcomes
+from quorate.schemas.measure import Measure
 from quorate.schemas.timeline import RunTimeline, TimelineRound
 
 VERSIONS = 30
@@ -24,6 +26,7 @@ MEANINGS = {
 }
 """The states of a cell, with their words in the legend."""
 _URGENT = ("lost", "rejected", "asked", "working")
+_NOT_JOINED = {"approval": "has not approved the run", "refusal": "takes no part"}
 
 
 @dataclass(frozen=True)
@@ -37,11 +40,11 @@ class Cell:
 
 @dataclass(frozen=True)
 class OwnerRow:
-    """An owner, or a site that has none yet. site: empty if it is simulated. score: its latest one."""
+    """An owner, or a site that has none yet. site: empty if it is simulated. note: its latest score, or its trouble."""
 
     name: str
     site: str
-    score: float | None
+    note: str
     cells: list[Cell]
 
     @property
@@ -60,19 +63,31 @@ class Grid:
     rows: list[OwnerRow]
     open: int | None
 
+    @property
+    def measure(self) -> Measure:
+        """That of the scores."""
+        return "AUC" if any(round_.auc for round_ in self.rounds) else "accuracy"
+
 
 def grid_of(run: RunTimeline) -> Grid:
     """The grid of a run, with its owners by name."""
     is_open = bool(run.open and outcomes([run.open]))
     rounds = [*run.rounds, run.open] if run.open and is_open else list(run.rounds)
-    cells = dict(_cells(rounds, None if run.has_ended else run.open))
-    scores = {owner: score for round_ in rounds for owner, score in (round_.auc or round_.accuracy).items()}
-    shown = rounds[-VERSIONS:]
+    cells = dict(_cells(rounds, run.open if run.status == "running" else None))
+    shown, notes = rounds[-VERSIONS:], _notes(run)
     rows = [
-        OwnerRow(name, site, scores.get(name), [cells.get((name, r.version), Cell(r.version)) for r in shown])
-        for name, site in sorted(run.participants.items())
+        OwnerRow(name, site, notes.get(name, ""), [cells.get((name, r.version), Cell(r.version)) for r in shown])
+        for name, site in sorted((run.participants | {site: site for site in run.silent}).items())
     ]
     return Grid(shown, rows, rounds[-1].version if is_open else None)
+
+
+def _notes(run: RunTimeline) -> dict[str, str]:
+    notes = {owner: percent(score) for r in run.rounds for owner, score in (r.auc or r.accuracy).items()}
+    troubles = run.waiting.troubles if run.waiting else {}
+    for site in run.silent:
+        notes[site] = _NOT_JOINED.get(troubles[site].kind if site in troubles else "", "has not joined the run")
+    return notes
 
 
 def _cells(rounds: list[TimelineRound], open_round: TimelineRound | None) -> Iterator[tuple[tuple[str, int], Cell]]:
@@ -93,7 +108,7 @@ def _cells(rounds: list[TimelineRound], open_round: TimelineRound | None) -> Ite
 
 def _unanswered(owner: str, is_open: bool, round_: TimelineRound, was_resent: bool) -> str:
     """The state of an owner that owes its update."""
-    if owner in round_.working:
+    if is_open and owner in round_.working:
         return "working"
     if was_resent:
         return "lost"

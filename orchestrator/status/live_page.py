@@ -4,13 +4,14 @@ Names and reasons come from sites. The template escapes them, and the page's con
 script run, which may only ask the page's server.
 """
 
+import re
 import threading
 import time
 from base64 import b64encode
 from hashlib import sha256
 from importlib import resources
 
-from markupsafe import Markup
+from markupsafe import Markup, escape
 
 from quorate.infra.settings import Settings
 from quorate.orchestrator import formatting
@@ -27,7 +28,16 @@ STALE_S = 10.0
 """From this age on, the page says that its data are old."""
 
 _SCRIPT = resources.files(templates.__package__).joinpath("live.js").read_text(encoding="utf-8")
-_TEMPLATE = templates.template("live.html", ago=formatting.ago, one_line=formatting.one_line, listed=formatting.listed)
+
+
+def _with_code(text: str) -> Markup:
+    """The text, escaped, with commands in a fixed font instead of backticks."""
+    return Markup(re.sub("`([^`]+)`", r"<code>\1</code>", escape(text)))
+
+
+_TEMPLATE = templates.template(
+    "live.html", ago=formatting.ago, one_line=formatting.one_line, listed=formatting.listed, with_code=_with_code
+)
 
 
 class LivePage:
@@ -69,6 +79,7 @@ def render(snapshot: Snapshot, now: float) -> str:
         footnotes=list(run_rows.footnotes(snapshot.rows)),
         site_head=site_rows.HEAD,
         sites=[site_rows.cells(site) for site in sites],
+        offline=[site.name for site in sites if site.state == "offline"],
         absent={site.name: site.state for site in sites if site.state in ("offline", "invited")},
         meanings=grid.MEANINGS,
         unfolded=grid.UNFOLDED,

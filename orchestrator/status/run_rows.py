@@ -21,17 +21,21 @@ HEAD = ("run", "status", "version", "last", "mean", "worst", "")
 
 @dataclass(frozen=True)
 class Row:
-    """A run, with the mean and the worst score of its clients at the last version that was evaluated."""
+    """A run, with the mean and the worst score of its clients at the last version that was evaluated.
+
+    lacks_owners: it has no report yet, and its timeline says that these scores are of fewer owners.
+    """
 
     run: RunTimeline
     scores: tuple[float | None, float | None]
     remark: str
     measure: Measure = "accuracy"
+    lacks_owners: bool = False
 
     @property
     def is_partial(self) -> bool:
         """Whether it has a mean that lacks some owners."""
-        return bool(self.run.report and self.run.report.left_out) and self.scores[0] is not None
+        return (self.lacks_owners or bool(self.run.report and self.run.report.left_out)) and self.scores[0] is not None
 
 
 def row_of(catalog: RunCatalog, spool: Spool, name: str, to_do: list[Action], *, is_stored: bool) -> Row:

@@ -5,6 +5,8 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
+from itertools import islice
+from math import isclose
 from pathlib import Path
 
 from pydantic import ValidationError
@@ -90,12 +92,28 @@ class Snapshots:
                 keys = Path(self._settings.keys)
                 found = replace(found, sites=site_statuses(self._settings, KeyFolder(keys).sites()))
                 warnings += filter(None, (expiry_warning(keys), move_warning(keys)))
+            if any(site.state == "unknown" for site in found.sites):
+                problems.append("Redis does not answer or cannot write, so the state of the sites is unknown")
             found = self._with_runs(found, to_do, problems)
         except (QuorateError, OSError) as e:
             problems.append(str(e))
         to_do += run_rows.actions_of(found.rows)
-        self._latest = replace(found, to_do=[*map(str, to_do), *warnings], problems=problems)
+        found = replace(found, problems=problems)
+        self._latest = replace(found, to_do=[*map(str, to_do), *self._holdups(found, to_do), *warnings])
         self._next_at = time.monotonic() + REST * time.thread_time()
+
+    def _holdups(self, found: Snapshot, known: list[Action]) -> Iterator[str]:
+        """What keeps runs from going on, although no loop says so: it does not know yet, or there is none."""
+        offline = {site.name for site in found.sites if site.state == "offline"}
+        for run in (detail.run for detail in found.details if detail.row.run.status == "running"):
+            named = {action.who for action in known if action.run == run.run}
+            for site in sorted(offline.intersection(run.waiting.sites if run.waiting else ()) - named):
+                yield f"to do at {site}: start the site, because run {run.run} waits for it"
+            if run.status == "unfinished" and not found.problems:
+                yield f"run {run.run} has no loop that answers: it is starting, or it hangs"
+        for name in (row.run.run for row in found.rows if row.run.status == "unfinished"):
+            if not self._spool.job(name).exists() and not found.problems:
+                yield f"run {name} was interrupted: `quorate run --resume {name}` or `quorate cancel {name}`"
 
     def _with_runs(self, found: Snapshot, to_do: list[Action], problems: list[str]) -> Snapshot:
         self._catalog.problem, rows, details = "", [], []
@@ -108,6 +126,7 @@ class Snapshots:
             with _noting(row.run.run, problems):
                 details.append(self._detail(row))
         self._catalogs = {detail.run.run: self._catalogs[detail.run.run] for detail in details}
+        rows = [next((detail.row for detail in details if detail.run.run == row.run.run), row) for row in rows]
         problems += filter(None, [self._catalog.problem])
         return replace(found, at=time.time(), rows=rows, details=details, stored=stored)
 
@@ -128,6 +147,9 @@ class Snapshots:
         catalog = self._catalogs.setdefault(name, RunCatalog(self._settings))
         catalog.problem = ""
         run = shortened(catalog.timeline(name), catalog.short_names(name))
+        if row.run.report is None and (mean := row.scores[0]) is not None:
+            scored = (r for r in reversed(run.rounds) if isclose(mean, r.mean or 0) or isclose(mean, r.score or 0))
+            row = replace(row, lacks_owners=any(round_.left_out for round_ in islice(scored, 1)))
         return Detail(row, run, grid_of(run))
 
 

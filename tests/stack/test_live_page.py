@@ -120,6 +120,8 @@ def test_the_page_and_flower_link_to_each_other(federation: Federation, page: Pa
     expect(page.locator("#tasks-table")).to_be_visible()
     page.click("nav >> text=Federation")
     expect(page.locator("#sites tbody tr", has_text="online")).to_have_count(3)
+    page.goto("/federation/")
+    expect(page.locator("h1")).to_have_text("Federation")
     assert page.request.post("/federation").status in (403, 405)
     assert page.request.get("/federation/nothing").status == 404
 
@@ -143,8 +145,9 @@ def test_a_site_awaits_its_owner_is_slow_dies_and_returns(federation: Federation
         expect(cells(page, "south", "lost")).to_have_attribute("title", "version 2: lost (worker gone)")
         expect(page.locator("#sites tr", has_text="south")).to_contain_text("offline")
         expect(page.locator("#run-jan [data-owner=south]")).to_contain_text("offline")
+        expect(page.locator("#to-do")).to_contain_text("at south: start the site, because run jan waits for it")
         ((lost, cause),) = federation.tasks("FAILURE").items()
-        assert lost.startswith("south:jan:") and cause == "lost: worker gone"
+        assert lost.startswith("south:jan:") and cause == "given up: worker gone"
         workers = {row["hostname"].partition("@")[0]: row for row in federation.ask_flower("/?json=1")["data"]}
         assert (workers["south"]["task-failed"], workers["south"]["status"]) == (1, False)
         assert "orchestrator" not in workers
@@ -193,6 +196,6 @@ def test_the_picture_of_a_slow_and_a_dead_site(federation: Federation, page: Pag
         federation.orders.trains("north", 11)
         os.killpg(federation.workers["south"].process.pid, signal.SIGKILL)
         expect(cells(page, "south", "lost", "march")).to_have_count(1)
-        expect(page.locator("#to-do")).to_contain_text("Offline: south")
+        expect(page.locator("#sites")).to_contain_text("offline")
         page.set_viewport_size({"width": 1000, "height": 720})
         page.screenshot(path=ROOT / "docs/images/live-page.png")

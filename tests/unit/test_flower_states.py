@@ -22,20 +22,34 @@ def tell(tasks: TaskStates, kind: str, uuid: str = ID, hostname: str = "north@a"
 
 
 def give_up(tasks: TaskStates) -> Any:
-    return tell(tasks, "failed", hostname=ORCHESTRATOR, exception="lost: worker gone")
+    return tell(tasks, "failed", hostname=ORCHESTRATOR, exception="given up: worker gone", site="north")
 
 
 def test_a_lost_task_fails_at_its_worker_which_gets_no_heartbeat_from_that() -> None:
     tasks = TaskStates(State(), bool)
     beats = list(tell(tasks, "started").worker.heartbeats)
     task = give_up(tasks)
-    assert (task.state, task.exception, task.worker.hostname) == ("FAILURE", "lost: worker gone", "north@a")
+    assert (task.state, task.exception, task.worker.hostname) == ("FAILURE", "given up: worker gone", "north@a")
     assert task.worker.heartbeats == beats and list(tasks.state.workers) == ["north@a"]
 
 
-def test_a_task_that_no_worker_has_seen_fails_too_and_is_sorted_among_the_newest() -> None:
-    task = give_up(TaskStates(State(), bool))
-    assert task.state == "FAILURE" and task.received == task.failed
+@pytest.mark.parametrize(("heard", "worker"), [(["northwest@a"], "north@none"), (["north@a", "north@b"], "north@b")])
+def test_a_task_that_no_worker_has_seen_fails_at_its_site_and_is_sorted_among_the_newest(heard, worker) -> None:
+    tasks = TaskStates(State(), bool)
+    for number, name in enumerate(heard):
+        tell(tasks, "succeeded", f"other-{number}", name, timestamp=time.time() + number)
+    task = give_up(tasks)
+    assert (task.state, task.worker.hostname, task.received) == ("FAILURE", worker, task.failed)
+    assert task.worker.alive == (worker in heard) and ORCHESTRATOR not in tasks.state.workers
+
+
+def test_a_dead_worker_with_a_failure_stays_listed_as_offline() -> None:
+    tasks, an_hour_ago = TaskStates(State(), bool), dict.fromkeys(("timestamp", "local_received"), time.time() - 3600)
+    failed = tell(tasks, "failed", **an_hour_ago).worker
+    other = tell(tasks, "succeeded", "other", "south@a", **an_hour_ago).worker
+    before = time.time()
+    asyncio.run(tasks.sweep())
+    assert not failed.alive and not failed.heartbeats and failed.timestamp >= before and other.heartbeats
 
 
 @pytest.mark.parametrize(("kind", "state"), [("succeeded", "SUCCESS"), ("failed", "FAILURE"), ("retried", "RETRY")])

@@ -2,16 +2,24 @@
 
 import re
 from dataclasses import replace
+from pathlib import Path
 
+import pytest
+
+from quorate.infra.access.key_folder import KeyFolder
+from quorate.infra.blobs import FileBlobs
+from quorate.infra.settings import Settings
 from quorate.infra.sites.status import SiteStatus
 from quorate.orchestrator.reports.timeline import without_delayed
 from quorate.orchestrator.status import grid
 from quorate.orchestrator.status.grid import grid_of
 from quorate.orchestrator.status.live_page import STALE_S, render
 from quorate.orchestrator.status.run_rows import Row
-from quorate.orchestrator.status.snapshot import Detail, Snapshot
-from quorate.schemas.events import WaitingEvent
+from quorate.orchestrator.status.snapshot import Detail, Snapshot, Snapshots
+from quorate.orchestrator.storage import keys
+from quorate.schemas.events import Trouble, WaitingEvent
 from quorate.schemas.timeline import LateUpdate, MissingUpdate, Resending, RunTimeline, TimelineRound
+from tests.stack.servers import eventually
 
 NOW = 1_800_000_000.0
 
@@ -30,6 +38,12 @@ def states_of_b(run: RunTimeline) -> list[str]:
 def snapshot_of(run: RunTimeline, **more) -> Snapshot:
     row = Row(run, (0.5, 0.25), "")
     return Snapshot(at=NOW, rows=[row], details=[Detail(row, run, grid_of(run))], stored=frozenset({run.run}), **more)
+
+
+def latest(settings: Settings) -> Snapshot:
+    snapshots = Snapshots(settings)
+    eventually(lambda: snapshots.latest().at is not None, "the runs have been read")
+    return snapshots.latest()
 
 
 def test_rounds_close_without_a_slow_owner_until_it_counts_late() -> None:
@@ -58,8 +72,30 @@ def test_a_simulated_owner_works_until_its_delay_is_over() -> None:
     assert without_delayed(run.open, ["b"]).counted == ("a",)
 
 
-def test_nobody_works_in_a_run_that_has_ended() -> None:
-    assert states_of_b(run_of({"without": ["b"]}, status="cancelled")) == ["without"]
+@pytest.mark.parametrize("status", ["cancelled", "unfinished"])
+def test_nobody_works_in_a_run_that_has_no_loop(status: str) -> None:
+    assert states_of_b(run_of({"without": ["b"], "working": ["b"]}, status=status)) == ["without"]
+
+
+def test_a_site_without_an_owner_has_the_cause_in_its_row() -> None:
+    waiting = WaitingEvent(troubles={"c": Trouble(kind="approval")})
+    rows = grid_of(run_of({"accuracy": {"a": 0.5}}, {}, silent=("c", "d"), waiting=waiting)).rows
+    assert [row.note for row in rows] == ["50.0 %", "", "has not approved the run", "has not joined the run"]
+
+
+def test_an_interrupted_run_needs_somebody_to_act(tmp_path, monkeypatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    FileBlobs(Path(".quorate/blobs")).put(keys.experiment("jan"), b'{"rounds": {"versions": 3}}')
+    (line,) = latest(Settings(blobs="file:.quorate/blobs")).to_do
+    assert line.startswith("run jan was interrupted: `quorate run --resume jan`")
+
+
+def test_sites_whose_state_is_unknown_are_a_problem(tmp_path, monkeypatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    (folder := KeyFolder(tmp_path / "keys")).init()
+    folder.add("north", "redis://127.0.0.1:1/0", "redis://127.0.0.1:1/1")
+    (problem,) = latest(Settings(keys="keys")).problems
+    assert "the state of the sites is unknown" in problem
 
 
 def test_of_a_hundred_owners_those_that_hold_the_run_up_come_first_and_the_others_are_folded() -> None:
