@@ -42,7 +42,8 @@ SHORTEST = 0.02
 AXES, DAMPED_AXES, MOST_FOR_AXES = 128, 4, 2000
 """Features keep so many principal axes, which come from at most so many images. The first few are damped."""
 
-QUERIES_AT_ONCE = 64
+QUERIES_AT_ONCE, POINTS_AT_ONCE = 64, 32_768
+"""They bound the memory for distances. `cdist` makes two copies of its points."""
 
 
 @dataclass(frozen=True)
@@ -108,10 +109,11 @@ def near_copies(points: torch.Tensor, images: Labelled, queries: torch.Tensor, p
     step, kind_sizes = 1, images.kinds.bincount()
     while step * NEIGHBOURS <= len(points):
         others = shuffled[::step]
-        thinned = points[others]
+        thinned = [points[some] for some in torch.split(others, POINTS_AT_ONCE)]
         for part in torch.split(torch.arange(len(queries)), QUERIES_AT_ONCE):
             chosen = queries[part]
-            distances = torch.cdist(points[chosen], thinned).masked_fill_(chosen[:, None] == others, torch.inf)
+            distances = torch.cat([torch.cdist(points[chosen], some) for some in thinned], dim=1)
+            distances.masked_fill_(chosen[:, None] == others, torch.inf)
             nearest = others[distances.topk(NEIGHBOURS - 1, largest=False).indices]
             trees = _grow(points, torch.cat([chosen[:, None], nearest], dim=1))
             largest = kind_sizes[images.kinds[chosen]] / (2 * step)  # a whole class is a cluster too, and no leak

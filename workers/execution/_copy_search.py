@@ -112,8 +112,7 @@ class CopySearch:
         if len(files) < NEIGHBOURS or not any(len(owner.parts.train) for owner in owners):
             return {}
         turns = list(_labelled(owners))
-        points = feature_points(*self._embeddings(owners, until))
-        found = _nearest(points, turns)
+        found = _nearest(feature_points(*self._embeddings(owners, until)), turns)
         if contents := [content for owner in owners for content in owner.images.contents]:
             with suppress(OutOfTime):  # only a cache without the outlines needs long
                 by_pixels = _nearest(self._pixel_points(contents, files, until), turns, PURITY_OF_PIXELS)
