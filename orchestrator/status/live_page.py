@@ -32,7 +32,7 @@ _SCRIPT = resources.files(templates.__package__).joinpath("live.js").read_text(e
 
 def _with_code(text: str) -> Markup:
     """The text, escaped, with commands in a fixed font instead of backticks."""
-    return Markup(re.sub("`([^`]+)`", r"<code>\1</code>", escape(text)))
+    return Markup(re.sub("`([^`]+)`", r"<code>\1</code>", str(escape(text))))
 
 
 _TEMPLATE = templates.template(

@@ -3,7 +3,7 @@
 import threading
 import time
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field, replace
 from itertools import islice
 from math import isclose
@@ -36,6 +36,8 @@ ENDED_S = 30.0
 """What is known of a run that has ended this long ago is kept for as long."""
 GRIDS = 8
 """The most running runs that get a grid."""
+CURES = {"offline": "start the site", "invited": "join with the invitation"}
+"""By the state of a site, what its owner has to do before it can work."""
 
 
 @dataclass(frozen=True)
@@ -104,16 +106,26 @@ class Snapshots:
 
     def _holdups(self, found: Snapshot, known: list[Action]) -> Iterator[str]:
         """What keeps runs from going on, although no loop says so: it does not know yet, or there is none."""
-        offline = {site.name for site in found.sites if site.state == "offline"}
+        absent = {site.name: CURES[site.state] for site in found.sites if site.state in CURES}
         for run in (detail.run for detail in found.details if detail.row.run.status == "running"):
             named = {action.who for action in known if action.run == run.run}
-            for site in sorted(offline.intersection(run.waiting.sites if run.waiting else ()) - named):
-                yield f"to do at {site}: start the site, because run {run.run} waits for it"
+            for site in sorted((absent.keys() - named).intersection(run.waiting.sites if run.waiting else ())):
+                yield f"to do at {site}: {absent[site]}, because run {run.run} waits for it"
             if run.status == "unfinished" and not found.problems:
                 yield f"run {run.run} has no loop that answers: it is starting, or it hangs"
-        for name in (row.run.run for row in found.rows if row.run.status == "unfinished"):
-            if not self._spool.job(name).exists() and not found.problems:
-                yield f"run {name} was interrupted: `quorate run --resume {name}` or `quorate cancel {name}`"
+        for row in found.rows if not found.problems else ():
+            if row.run.status == "unfinished" and (line := self._why_unfinished(row)):
+                yield line
+
+    def _why_unfinished(self, row: Row) -> str:
+        """Empty for a submitted run that only waits for its turn."""
+        name, job = row.run.run, self._spool.job(row.run.run)
+        with suppress(QuorateError, OSError):  # it may have been deleted since its row was read
+            if not job.is_open():
+                return f"run {name} was interrupted: `quorate run --resume {name}` or `quorate cancel {name}`"
+            if self._spool.service() is None or job.problem():
+                return f"run {name} {row.remark}"
+        return ""
 
     def _with_runs(self, found: Snapshot, to_do: list[Action], problems: list[str]) -> Snapshot:
         self._catalog.problem, rows, details = "", [], []
@@ -127,7 +139,7 @@ class Snapshots:
                 details.append(self._detail(row))
         self._catalogs = {detail.run.run: self._catalogs[detail.run.run] for detail in details}
         rows = [next((detail.row for detail in details if detail.run.run == row.run.run), row) for row in rows]
-        problems += filter(None, [self._catalog.problem])
+        problems += sorted({catalog.problem for catalog in (self._catalog, *self._catalogs.values())} - {""})
         return replace(found, at=time.time(), rows=rows, details=details, stored=stored)
 
     def _row(self, name: str, to_do: list[Action], *, is_stored: bool) -> Row:

@@ -70,6 +70,16 @@ def test_a_run_that_drops_tuning_images_needs_no_second_answer(approvals):
     assert approvals.as_asked(federated(seed=8)) == federated(seed=8)
 
 
+def test_of_requests_that_differ_only_in_tuning_images_that_of_the_run_counts_and_else_a_refused_one(approvals):
+    plain = federated(seed=7)
+    a, b = plain.with_tuning_images(512), plain.with_tuning_images(256)
+    for run, experiment, decide in (("a", a, approvals.approve), ("b", b, approvals.refuse)):
+        approvals.request(run, experiment)
+        decide(experiment_hash(experiment))
+    (approvals.folder / "damaged.json").write_text("{")
+    assert [approvals.as_asked(plain, run) for run in "abc"] == [a, b, b]
+
+
 def test_the_name_of_a_run_with_two_experiments_approves_neither(approvals):
     approvals.revoke(sha256 := experiment_hash(federated()))
     refusal = command("approve", "r", "--yes").exception

@@ -11,6 +11,7 @@ from quorate.infra.blobs import FileBlobs
 from quorate.infra.settings import Settings
 from quorate.infra.sites.status import SiteStatus
 from quorate.orchestrator.reports.timeline import without_delayed
+from quorate.orchestrator.service.spool import Spool, Submission
 from quorate.orchestrator.status import grid
 from quorate.orchestrator.status.grid import grid_of
 from quorate.orchestrator.status.live_page import STALE_S, render
@@ -87,7 +88,17 @@ def test_an_interrupted_run_needs_somebody_to_act(tmp_path, monkeypatch) -> None
     monkeypatch.chdir(tmp_path)
     FileBlobs(Path(".quorate/blobs")).put(keys.experiment("jan"), b'{"rounds": {"versions": 3}}')
     (line,) = latest(Settings(blobs="file:.quorate/blobs")).to_do
-    assert line.startswith("run jan was interrupted: `quorate run --resume jan`")
+    assert "interrupted: <code>quorate run --resume jan</code>" in render(Snapshot(to_do=[line]), NOW)
+    Spool().job("jan").submit(Submission(), is_first=True)
+    (line,) = latest(Settings(blobs="file:.quorate/blobs")).to_do
+    assert line.startswith("run jan waits for the service")
+
+
+@pytest.mark.parametrize(("state", "cure"), [("offline", "start the site"), ("invited", "join with the invitation")])
+def test_an_absent_site_has_to_act_as_soon_as_a_run_waits_for_it(state: str, cure: str) -> None:
+    sites = [SiteStatus("a", "site", 1, state), SiteStatus("b", "site", 1, state), SiteStatus("c", "site", 1, "online")]
+    found = snapshot_of(run_of({}, waiting=WaitingEvent(sites=("b", "c"))), sites=sites)
+    assert list(Snapshots(Settings())._holdups(found, [])) == [f"to do at b: {cure}, because run jan waits for it"]
 
 
 def test_sites_whose_state_is_unknown_are_a_problem(tmp_path, monkeypatch) -> None:
@@ -110,7 +121,7 @@ def test_of_a_hundred_owners_those_that_hold_the_run_up_come_first_and_the_other
 
 
 def test_what_sites_say_stays_text() -> None:
-    markup = '"><img src=x>'
+    markup = '"><img src=x>`<img>`'
     lost = [MissingUpdate(client="b", task="t", reason=markup)]
     run = run_of({"lost": lost}, waiting=WaitingEvent(who=(markup,)))
     sites = [SiteStatus("b", "site", 1, version=markup, device=markup)]

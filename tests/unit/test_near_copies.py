@@ -57,6 +57,15 @@ def test_a_video_is_found_if_its_frames_lie_in_several_domains():
     assert (near_copies(feature_points(features), images, frame[::5]) >= 0).all()
 
 
+def test_the_search_finds_the_same_in_blocks_of_points(monkeypatch):
+    features, _, labels = videos(8, 8)
+    frame = torch.arange(len(labels))
+    search = (feature_points(features), Labelled(labels, labels, is_learned=frame % 5 > 0), frame[::5])
+    at_once = near_copies(*search)
+    monkeypatch.setattr("quorate.workers.data._near_copies.POINTS_AT_ONCE", 50)
+    assert len(labels) > 50 and (at_once >= 0).any() and torch.equal(near_copies(*search), at_once)
+
+
 def test_too_few_or_equal_images_have_no_near_copies():
     features, _, labels = videos(6, 4)
     assert found_share(features, labels) == 0

@@ -1,5 +1,6 @@
 """The experiments that wait for a site's owner, and what the owner has decided. Workers read them each time."""
 
+from collections.abc import Iterator
 from contextlib import suppress
 from datetime import UTC, datetime
 from pathlib import Path
@@ -69,17 +70,23 @@ class Approvals:
         """Whether the owner has approved the experiment with `use_all_labels` or without. See `as_agreed`."""
         return any(map(self.is_approved, _both_hashes(experiment)))
 
-    def as_asked(self, experiment: Experiment) -> Experiment:
-        """The experiment with the `evaluate.tuning_images` of its request. A run drops that key for an older site."""
-        hashes = _both_hashes(experiment)
-        if experiment.evaluate.tuning_images or any(exists(self.folder / f"{sha256}.json") for sha256 in hashes):
+    def as_asked(self, experiment: Experiment, run: str = "") -> Experiment:
+        """The experiment with the `evaluate.tuning_images` of its request. A run drops that key for an older site.
+
+        If several requests differ only in it, that of the run counts, else the one without it, else a refused one.
+        """
+
+        def rank(request: ApprovalRequest) -> tuple[bool, ...]:
+            is_tuned = bool(request.experiment.evaluate.tuning_images)
+            return request.run != run, is_tuned, not self.refuses(request.experiment)
+
+        if experiment.evaluate.tuning_images:
             return experiment
-        with suppress(ConfigError):
-            for sha256, request in self.requests().items():
-                tuned = experiment.with_tuning_images(request.experiment.evaluate.tuning_images)
-                if sha256 in _both_hashes(tuned):
-                    return tuned
-        return experiment
+        hashes = _both_hashes(experiment)
+        alike = [one for one in self._readable() if experiment_hash(one.experiment.with_tuning_images(None)) in hashes]
+        if not alike:
+            return experiment
+        return experiment.with_tuning_images(min(alike, key=rank).experiment.evaluate.tuning_images)
 
     def request(self, run: str, experiment: Experiment) -> None:
         """Put an experiment on the list, unless it is there. Raises StoreError."""
@@ -108,6 +115,11 @@ class Approvals:
         """Make an experiment wait again, with `use_all_labels` and without. Raises OSError."""
         self._clear(sha256, "approved")
         self._clear(sha256, "refused")
+
+    def _readable(self) -> Iterator[ApprovalRequest]:
+        for path in sorted(matching(self.folder, "*.json")):
+            with suppress(ConfigError):
+                yield _read(path)
 
     def _clear(self, sha256: str, decision: str) -> None:
         for form in self._forms(sha256):

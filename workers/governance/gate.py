@@ -54,7 +54,7 @@ class Gate:
 
     def admit(self, task: Task, experiment: Experiment) -> None:
         """Check a task before any work is done for it. Raises Refused (ApprovalPending), StoreError."""
-        asked = self._approvals.as_asked(experiment)
+        asked = self._approvals.as_asked(experiment, task.run)
         sha256 = experiment_hash(asked)
         self._facts |= {"method": experiment.method.name[:256], "experiment": sha256}
         refusals.raise_first(refusals.of_task(self.site, task, experiment))

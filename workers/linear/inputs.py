@@ -113,7 +113,7 @@ class _Streamed:
     def scores(self, rows: torch.Tensor) -> torch.Tensor:
         """See `_Kept`."""
         rows = rows * self._scale
-        total = -(rows @ self._centre)[:, None].repeat(1, sum(map(len, self._parts)))
+        total = (rows @ -self._centre)[:, None].repeat(1, sum(map(len, self._parts)))
         for images, columns, x, factors in self._blocks():
             total[:, images].addcmul_(rows[:, columns] @ x.T, factors)
         return total
