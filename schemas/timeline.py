@@ -37,7 +37,7 @@ class Resending(Frozen):
     task: str
     attempt: int
     reason: str
-    clients: tuple[Name, ...] = Field(default=(), exclude=True, description="whom it asks to train")
+    clients: tuple[Name, ...] = Field(default=(), exclude_if=operator.not_, description="whom it asks to train")
 
 
 class TimelineRound(Frozen):

@@ -171,8 +171,8 @@ def too_long(module: str, source: str) -> list[str]:
 
 
 def synchronous(module: str, source: str) -> list[str]:
-    """`async def`: asynchronous is the protocol, not the code. Only the web framework of `quorate serve` needs it."""
-    if _within(module, ("orchestrator.use.serving",)):
+    """`async def`: asynchronous is the protocol, not the code. Only two web frameworks need it."""
+    if _within(module, ("orchestrator.use.serving", "infra.celery_flower")):
         return []
     return [f"{module}.{n.name}" for n in _nodes(source) if isinstance(n, ast.AsyncFunctionDef)]
 

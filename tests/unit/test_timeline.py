@@ -80,7 +80,7 @@ def test_each_version_says_who_was_in_who_was_late_and_whom_it_was_closed_withou
 def test_and_what_went_wrong_in_it() -> None:
     one, two = TimelineBuilder(EVENTS).rounds()
     assert one.rejected == (MissingUpdate(client="cem", task="v0-cem", reason="not finite", detail="gate.weight"),)
-    assert one.resent == (Resending(task="v0-bob", attempt=2, reason="worker gone"),)
+    assert one.resent == (Resending(task="v0-bob", attempt=2, reason="worker gone", clients=("bob",)),)
     assert one.ignored == {"duplicate": 1}
     assert two.lost == (MissingUpdate(client="ann", task="v1-ann", reason="deadline"),)
     assert (one.retries, two.retries) == (0, 1)
