@@ -198,4 +198,4 @@ def test_the_picture_of_a_slow_and_a_dead_site(federation: Federation, page: Pag
         expect(cells(page, "south", "lost", "march")).to_have_count(1)
         expect(page.locator("#sites")).to_contain_text("offline")
         page.set_viewport_size({"width": 1000, "height": 720})
-        page.screenshot(path=ROOT / "docs/images/live-page.png")
+        page.screenshot(path=ROOT / "docs/images/live-page.png", full_page=True)
