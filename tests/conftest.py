@@ -15,7 +15,9 @@ from tests.stack.servers import redis_server, s3_server
 __all__ = ["browser", "redis_server", "s3_server"]
 
 pytest.register_assert_rewrite("tests.support")
-pytest_plugins = [f"tests.support.{name}" for name in ("isolation", "tiers", "time_limit", "shared_fits")]
+pytest_plugins = [
+    f"tests.support.{name}" for name in ("isolation", "tiers", "time_limit", "shared_fits", "same_splits")
+]
 
 telemetry.turn_off()  # tests import the libraries before Quorate
 
