@@ -33,6 +33,7 @@ def main(sets: Path, pacs: Path | None, wanted: tuple[str, ...], out: Path | Non
     with tempfile.TemporaryDirectory(prefix="quorate-bench-") as stores:
         runner = Runner(Path(stores), settings.read().cache)
         special = {"opacus": runner.opacus, "visitors": runner.held_out, "resnet": runner.resnet}
+        special["default"] = runner.cross_validated
         try:
             real = list(filter(experiments.has_real_owners, folders))
             folders = [*real, *(folder for folder in folders if folder not in real)]
@@ -46,8 +47,8 @@ def main(sets: Path, pacs: Path | None, wanted: tuple[str, ...], out: Path | Non
                     (docs / module.PAGE.name).write_text(module.text(kept), encoding="utf-8")
         except QuorateError as e:
             raise click.UsageError(str(e)) from None
-    if recommended := results.newest("recommended", kept):
-        plot.draw(recommended, [folder.name for folder in real], (out or page.PAGE.parent / "images") / "photos.png")
+    if default := results.newest("default", kept):
+        plot.draw(default, [folder.name for folder in real], (out or page.PAGE.parent / "images") / "photos.png")
     click.echo(f"wrote {page.PAGE.name} and {methods_page.PAGE.name} in {docs}")
 
 

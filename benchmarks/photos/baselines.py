@@ -2,6 +2,7 @@
 
 import warnings
 from collections.abc import Callable, Sequence
+from itertools import combinations
 from pathlib import Path
 from statistics import fmean
 from typing import Any
@@ -10,7 +11,7 @@ import numpy as np
 from numpy.typing import NDArray
 from sklearn.exceptions import ConvergenceWarning
 from sklearn.linear_model import LogisticRegression
-from sklearn.pipeline import make_pipeline
+from sklearn.pipeline import Pipeline, make_pipeline
 from sklearn.preprocessing import FunctionTransformer, StandardScaler
 
 from quorate.schemas.experiment import Experiment
@@ -18,6 +19,7 @@ from quorate.workers.data._statistics import UnitParts, image_features
 from quorate.workers.data.features import Features
 from quorate.workers.data.image_copies import with_copies
 from quorate.workers.data.owners import Owner, Owners, owners_of, read_images
+from quorate.workers.data.run_split import Splitter
 from quorate.workers.data.train_test_split import PARTS
 from quorate.workers.models._inner_blocks import inner_blocks
 
@@ -40,6 +42,37 @@ def alone(owners: Sequence[Split], dim: int | None = None) -> float:
     return fmean(accuracy(_fit([owner], dim), owner) for owner in owners if len(owner["test"][1]))
 
 
+def pooled_in_folds(owners: Sequence[Split], dim: int | None = None) -> float:
+    """The owners' mean accuracy if each fold is tested by one model of all images in the other folds.
+
+    A cross-validation within these other folds chooses the model's settings. owners: as from `folds`.
+    """
+    names = list(owners[0])
+    fold = {name: joined(owners, name) for name in names}
+    right = dict.fromkeys(names, np.zeros(1))
+    for one, other in combinations(names, 2):
+        models = _candidates(*_without(fold, one, other), dim)
+        right[one] = right[one] + _count_right(models, *fold[other])
+        right[other] = right[other] + _count_right(models, *fold[one])
+    chosen = {}
+    for name in names:
+        view, penalty = divmod(int(right[name].argmax()), len(INVERSE_PENALTIES))
+        chosen[name] = _candidates(*_without(fold, name), dim, [INVERSE_PENALTIES[penalty]])[view]
+    return fmean(_accuracy_in_folds(chosen, owner) for owner in owners)
+
+
+def folds(experiment: Experiment, features: Features, cache: Path) -> list[Split]:
+    """The features of the owners' images, in the folds of a first run of an experiment that cross-validates."""
+    assert experiment.data is not None
+    images, splitter = with_copies(read_images(experiment.data, cache), cache), Splitter.of(experiment, experiment.data)
+    record, _ = splitter.decide(images)
+    found = []
+    for owner in splitter.owners(images, record).clients.values():
+        x, y = _examples(owner, experiment, features)
+        found.append({f"fold {number}": (x[rows], y[rows]) for number, rows in enumerate(owner.parts.folds)})
+    return found
+
+
 def splits(experiment: Experiment, features: Features, cache: Path) -> list[Split]:
     """The features of the owners' images, split as in a run of the experiment."""
     return [split(owner, experiment, features) for owner in owners_in(experiment, cache).clients.values()]
@@ -54,13 +87,17 @@ def owners_in(experiment: Experiment, cache: Path) -> Owners:
 
 
 def split(owner: Owner, experiment: Experiment, features: Features) -> Split:
+    x, y = _examples(owner, experiment, features)
+    return {part: (x[getattr(owner.parts, part)], y[getattr(owner.parts, part)]) for part in PARTS}
+
+
+def _examples(owner: Owner, experiment: Experiment, features: Features) -> tuple[Array, Array]:
     """With `model.inner_blocks` the features have the statistics, and each of their parts has length 1."""
     is_wide = experiment.model.inner_blocks
     raw = image_features(features, with_statistics=is_wide).images(owner.images.paths).features
     widths = (features.backbone.dim, *(inner_blocks(features.backbone).statistics if is_wide else ()))
     x = UnitParts(widths)(raw.double()).numpy()
-    y = np.array(owner.images.classes)[owner.images.labels]
-    return {part: (x[getattr(owner.parts, part)], y[getattr(owner.parts, part)]) for part in PARTS}
+    return x, np.array(owner.images.classes)[owner.images.labels]
 
 
 def _fit(owners: Sequence[Split], dim: int | None) -> Callable[[Array], Array]:
@@ -68,6 +105,12 @@ def _fit(owners: Sequence[Split], dim: int | None) -> Callable[[Array], Array]:
     (x, y), (val_x, val_y) = joined(owners, "train"), joined(owners, "val")
     if len(set(y)) == 1:
         return lambda rows: np.full(len(rows), y[0])
+    best = max(_candidates(x, y, dim), key=lambda model: (model.predict(val_x) == val_y).sum() if len(val_y) else 0)
+    return lambda rows: np.asarray(best.predict(rows))
+
+
+def _candidates(x: Array, y: Array, dim: int | None, penalties: Sequence[float] = INVERSE_PENALTIES) -> list[Pipeline]:
+    """A fitted model for each view of the features and each penalty."""
     views = [_standardiser(x)] if dim and x.shape[1] > dim else []
     views.append(FunctionTransformer(lambda rows: rows[:, :dim]).fit(x))
     models = []
@@ -75,11 +118,22 @@ def _fit(owners: Sequence[Split], dim: int | None) -> Callable[[Array], Array]:
         warnings.filterwarnings("ignore", "The number of unique classes")
         for view in views:
             rows = view.transform(x)
-            models += [
-                make_pipeline(view, LogisticRegression(C=c, max_iter=500).fit(rows, y)) for c in INVERSE_PENALTIES
-            ]
-    best = max(models, key=lambda model: (model.predict(val_x) == val_y).sum() if len(val_y) else 0)
-    return lambda rows: np.asarray(best.predict(rows))
+            models += [make_pipeline(view, LogisticRegression(C=c, max_iter=500).fit(rows, y)) for c in penalties]
+    return models
+
+
+def _count_right(models: Sequence[Pipeline], x: Array, y: Array) -> Array:
+    return np.array([(model.predict(x) == y).sum() for model in models])
+
+
+def _accuracy_in_folds(models: dict[str, Pipeline], owner: Split) -> float:
+    right = [models[name].predict(x) == y for name, (x, y) in owner.items() if len(y)]
+    return float(np.concatenate(right).mean())
+
+
+def _without(parts: Split, *left_out: str) -> tuple[Array, Array]:
+    features, labels = zip(*(part for name, part in parts.items() if name not in left_out), strict=True)
+    return np.concatenate(features), np.concatenate(labels)
 
 
 def _standardiser(x: Array) -> Any:

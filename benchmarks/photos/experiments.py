@@ -58,7 +58,14 @@ class Cell:
     draw: int = 0
 
 
+def default(sets: Sequence[Path]) -> Iterator[Cell]:
+    """Exactly what `quorate init` writes."""
+    for seed, folder in product(range(CONDITION_SEEDS), sets):
+        yield Cell("logistic", folder.name, read(quorate.init(folder, verbose=False), None, {"seed": seed}))
+
+
 def recommended(sets: Sequence[Path]) -> Iterator[Cell]:
+    """With the split 60/20/20, as the reference of the other tables."""
     for seed, folder in product(range(SEEDS), sets):
         yield Cell("logistic", folder.name, read(_proposed(folder), None, {"seed": seed}))
 
@@ -171,7 +178,7 @@ def paper(pacs: Path) -> Iterator[Cell]:
 ON_SETS: dict[str, Callable[[Sequence[Path]], Iterator[Cell]]] = {
     table.__name__: table
     for table in (
-        recommended, visitors, disturbed, siglip2, resnet, private_features,
+        default, recommended, visitors, disturbed, siglip2, resnet, private_features,
         embedding, conditions, icons, methods, privacy, opacus,
     )
 }  # fmt: skip

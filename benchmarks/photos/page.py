@@ -13,39 +13,46 @@ RESULTS, PAGE = machine.ROOT / "benchmarks" / "results", machine.ROOT / "docs" /
 INTRODUCTION = f"""\
 # Accuracy on photographs
 
-This page shows what `quorate init` and `quorate run` reach: `logistic` on
-`{experiments.BACKBONE}` with [inner blocks](inner-blocks.md), in 20 rounds. All figures are with
-`use_all_labels: false`, so that every method and baseline has the same split 60/20/20. The default
-[learns from all images](cross-validation.md), and is more accurate.
-
-A set without owners of its own
-gets four simulated ones, whose mixes of classes differ (Dirichlet(0.5)). Figures are the owners' mean test accuracy in
-percent. [Another page](photos-methods.md) compares all methods.
+This page shows what `quorate init` and `quorate run` reach: `logistic` on `{experiments.BACKBONE}` with [inner
+blocks](inner-blocks.md). Figures are the owners' mean accuracy in percent. A set without owners of its own gets four
+simulated ones, whose mixes of classes differ (Dirichlet(0.5)). The three sets with real owners come first in each
+table. [Another page](photos-methods.md) compares all methods.
 
 `make bench-photos SETS=FOLDER` writes both pages. The folder holds one data set per subfolder.
 """
 
-QUESTIONS_TEXT = f"""\
+DEFAULT = f"""\
+## The default beside pooled data
+
+These runs have exactly what `quorate init` writes: the image tower in int8, [cross-validation](cross-validation.md),
+and rounds until the model has settled. So each image is tested once, by a model that has learned from the other four
+folds. The figures are means of {experiments.CONDITION_SEEDS} seeds.
+
+*Pooled* is what you could do if the images were allowed to move: scikit-learn's logistic regression on the same frozen
+features of all owners, with the same folds. A cross-validation within the four training folds chooses its C from five
+values, and whether it takes the standardised statistics of the inner blocks or only the embedding. *Alone* is the
+owner's own model as the report fits it, on the same features. *Personal* is the joint model after each owner has
+adapted it (`evaluate.personal`).
+"""
+
+QUESTIONS_TEXT = """\
 ## Where joining helps
 
-These are the [three questions](reports.md) with which every run ends, as means of {experiments.SEEDS} seeds. *Alone* is
-the owner's own model as the report fits it: with the same features as the joint model, and also with the validation
-images, on which the joint model does not train. The sets with real owners come first.
+These are the [three questions](reports.md) with which every run ends, from the same runs.
 """
 
 VERDICTS = """\
-A run says "helped" or "hurt" only if its interval excludes zero. With 90 to 280 test images the intervals are wide.
-A difference of 6 points stayed undecided on the first question, and one of 24 on the second, where rare classes have
-few images.
+A run says "helped" or "hurt" only if its interval excludes zero. With a few hundred images per owner, small
+differences stay undecided.
 """
 
-RECOMMENDED = """\
-## The joint model beside pooled data
+RECOMMENDED = f"""\
+## With a fixed split
 
-*Alone* and *pooled* are scikit-learn's logistic regression on the features of one owner or of all, with the run's
-split. Validation accuracy chooses its C from five values, and whether it takes the standardised statistics or only the
-embedding. *Personal* is the joint model after each owner has adapted it (`evaluate.personal`), which also learns from
-the validation images.
+The rest of this page has `use_all_labels: false`, the tower in fp32 and 20 rounds, so that every method and baseline
+has the same split 60/20/20 and the same features. These are means of {experiments.SEEDS} seeds on the test images.
+Here the validation images choose the settings of *pooled*, and *alone* is the same logistic regression on one owner's
+images.
 """
 
 RESNET = f"""\
@@ -93,8 +100,10 @@ simulated owners, and each type of solar cell is split in two.
 SETS = """\
 ## The sets of the published figures
 
-They are random samples of public sets, labelled by their authors. With 90 to 280 test images, differences below 2
-points on one set and seed mean little. The defaults were chosen on the training and validation images of these sets.
+They are random samples of public sets, labelled by their authors. The sets are small, so differences below 2 points on
+one set and seed mean little. The defaults were chosen with these sets: most on the training and validation images of
+the fixed split, and [the rule that ends a run](measured-rounds.md#ending-early) on all images. So the figures are not
+those of unseen sets.
 
 | set | images | classes | owners | source |
 |---|---|---|---|---|
@@ -114,9 +123,11 @@ def text(folder: Path) -> str:
 
 
 def _sections(folder: Path) -> Iterator[str]:
+    if found := newest("default", folder):
+        yield from (DEFAULT, table("", found, _default(found)), place(found))
+        yield from (QUESTIONS_TEXT, table("", found, _questions(found)), VERDICTS, _verdicts(found))
     if (main := newest("recommended", folder)) is None:
         return
-    yield from (QUESTIONS_TEXT, table("", main, _questions(main)), VERDICTS, _verdicts(main))
     yield from (RECOMMENDED, table("", main, _recommended(main)), place(main))
     if found := newest("resnet", folder):
         yield from (RESNET, table("", found, _resnet(found, main.like(found))), place(found))
@@ -154,6 +165,17 @@ def _verdicts(found: Table) -> str:
     return markdown.table([f"of {len(found.runs)} runs", "joining helped", "undecided", "joining hurt"], lines)
 
 
+def _default(found: Table) -> Rows:
+    names = {
+        "zero_shot": "zero-shot",
+        "own_images_alone": "alone",
+        "pooled": "pooled",
+        "joint": "**`logistic`, joint**",
+        "personal": "`logistic`, personal",
+    }
+    return _named(found, names) | {"rounds": [mean / 100 for mean in found.means("logistic", "versions")]}
+
+
 def _recommended(found: Table) -> Rows:
     names = {
         "zero_shot": "zero-shot",
@@ -161,7 +183,6 @@ def _recommended(found: Table) -> Rows:
         "pooled": "pooled",
         "embedding": "`logistic` without inner blocks",
         "joint": "**`logistic`, joint**",
-        "personal": "**`logistic`, personal**",
     }
     return _named(found, names)
 

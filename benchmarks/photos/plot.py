@@ -13,7 +13,7 @@ LOWEST = 30
 
 
 def draw(found: Table, real: Collection[str], path: Path) -> None:
-    """Write the picture. found: the table `recommended`. real: the sets with real owners, which come first in it."""
+    """Write the picture. found: the table `default`. real: the sets with real owners, which come first in it."""
     figure = Figure(figsize=(9.6, 3.5), layout="constrained")
     panels = figure.subplots(1, len(QUESTIONS), sharey=True, squeeze=False)[0]
     for axes, (key, words) in zip(panels, QUESTIONS.items(), strict=True):
@@ -34,6 +34,6 @@ def _draw_question(axes: Axes, alone: list[float], joint: list[float]) -> None:
     axes.scatter(joint, rows, s=34, color=JOINT, label="Quorate's joint model")
     for row, before, after in zip(rows, alone, joint, strict=True):
         axes.annotate(f"{after - before:+z.1f}", (115, row), ha="right", va="center", fontsize=9, color=GREY)
-    axes.set(xlim=(min(LOWEST, *alone) - 3, 116), xticks=range(40, 101, 20), xlabel="test accuracy, %")
+    axes.set(xlim=(min(LOWEST, *alone) - 3, 116), xticks=range(40, 101, 20), xlabel="accuracy, %")
     axes.spines[["top", "right"]].set_visible(False)
     axes.tick_params(axis="y", length=0)

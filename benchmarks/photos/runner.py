@@ -35,6 +35,17 @@ class Runner:
         self.pooled: dict[str, float] = {}
         self.tuned: dict[str, dict[float, Numbers]] = {}
 
+    def cross_validated(self, experiment: Experiment) -> Numbers:
+        """The figures of the run's report, and pooled logistic regression on the same folds."""
+        report, features = self._run(experiment).report, self._features(experiment)
+        assert report.benefit and report.accuracy.mean is not None
+        zero_shot = fmean(a for a in report.accuracy.zero_shot.values() if a is not None)
+        found = {"zero_shot": zero_shot, "joint": report.accuracy.mean, "versions": report.version}
+        found["pooled"] = baselines.pooled_in_folds(
+            baselines.folds(experiment, features, self.cache), features.backbone.dim
+        )
+        return found | {"personal": report.benefit.mean.personal or 0.0, **_questions(report.benefit)}
+
     def last_version(self, experiment: Experiment) -> Numbers:
         """The owners' mean test accuracies, and that of pooled logistic regression."""
         outcome = self._run(experiment)
@@ -44,7 +55,6 @@ class Runner:
         found = {"zero_shot": zero_shot, "joint": report.accuracy.mean, "validation": validation or 0.0}
         if report.benefit and report.benefit.mean.personal is not None:
             owners, heads = self._splits(experiment), _Heads(outcome)
-            found |= {"personal": report.benefit.mean.personal, **_questions(report.benefit)}
             found["alone"] = baselines.alone(owners, heads.dim)
             found["embedding"] = fmean(baselines.accuracy(heads.visitors, o) for o in owners if len(o["test"][1]))
         if "alone" in found or not experiment.model.inner_blocks:
