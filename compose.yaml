@@ -1,7 +1,7 @@
 # The whole system on one machine. `docker compose up` runs the demo, and `DATA=/path/to/images docker compose up`
 # trains on your own folder. The result lands in results/. More workers: `--scale worker=5`.
 # GPUs for the workers: `-f compose.yaml -f compose.gpu.yaml`. Signatures: compose.signed.yaml.
-# A coordinator for sites: compose.public.yaml. A site: compose.site.yaml. See docs/containers.md.
+# A coordinator for sites: compose.public.yaml. A site: compose.site.yaml. See docs/deploy.md.
 name: quorate
 
 # Every container: no root, no capability, nothing to write on but /tmp and its volumes. `results` has one exception.

@@ -1,6 +1,16 @@
 """What the sections of the full report share: tables, verdicts, and the line about the machine."""
 
+from pathlib import Path
+
 from benchmarks.machine import Where
+
+BEGIN, END = "<!-- `make docs` writes the page from here ... -->", "<!-- ... to here. -->"
+
+
+def with_generated(page: Path, text: str) -> str:
+    """The text of a page that is partly written by hand, with this text between its marks BEGIN and END."""
+    before, rest = page.read_text(encoding="utf-8").split(BEGIN)
+    return f"{before}{BEGIN}\n\n{text.strip()}\n\n{END}{rest.split(END)[1]}"
 
 
 def table(heads: list[str], rows: list[list[str]]) -> str:

@@ -14,12 +14,12 @@ from benchmarks.peers.measurement import Peers
 from quorate import __version__
 from quorate.orchestrator.formatting import counted
 
-HEAD = """# Benchmarks
+HEAD = """## The engine alone
 
-`make bench` measures Quorate and writes this page. `python -m benchmarks details` prints the full method, every
-repetition and the machine's load from the stored results, and older measurements, such as those on icons and on a GPU.
-Brackets name the release and the machine. Intervals are 95 %, over five seeds. See also [accuracy on
-photographs](photos.md), [speed with a published model](measured-speed.md) and [the papers' claims](methods.md).
+`make bench` measures the engine without a published model, and writes the rest of this page.
+`python -m benchmarks details` prints the full method, every repetition and the machine's load from the stored results,
+and older measurements, such as those on icons and on a GPU. Brackets name the release of Quorate and the machine.
+Intervals are 95 %, over five seeds.
 """
 
 PEERS = ("flwr", "nvflare", "pfl")
@@ -45,7 +45,7 @@ def _peers(found: Peers) -> str:
         return ""
     where = found.rounds.where
     peers = ", ".join(f"{name} {where.versions[name]}" for name in PEERS)
-    return f"""## Beside other products
+    return f"""### Beside other products
 
 `python -m benchmarks peers` (Linux, root) gives each product the same work in turn, with the best settings that
 were found. Figures are medians. {_measured(where)} Peers: {peers}.
@@ -81,13 +81,13 @@ def _scale(results: Mapping[str, Any]) -> str:
     by_machine: dict[str, str] = defaultdict(str)
     for name, text in lines.items():
         by_machine[_measured(results[name].where)] += f"- {text}\n"
-    return "## Scale\n" + "".join(f"\n{machine}\n\n{items}" for machine, items in by_machine.items())
+    return "### Scale\n" + "".join(f"\n{machine}\n\n{items}" for machine, items in by_machine.items())
 
 
 def _recovery(results: Mapping[str, Any]) -> str:
     recovery, chaos = results["recovery"], results["chaos"]
     longest = max(longest for _, _, longest, _ in chaos.table())
-    return f"""## Recovery
+    return f"""### Recovery
 
 The task of a killed worker runs again after {median(recovery.worker):.1f} s. A standby takes over from a killed
 orchestrator after {median(recovery.standby):.1f} s. {_measured(recovery.where)}
@@ -101,7 +101,7 @@ recovery took {longest:.1f} s. {_measured(chaos.where)}
 def _stragglers(found: race.Race) -> str:
     rows = [[mode, f"{rounds['in_flight']}", *race_page.until(found, mode)[::2]] for mode, rounds in race.MODES.items()]
     middle, low, high = race.times_faster(found, "FedBuff", "synchronous, 20")
-    return f"""## Stragglers
+    return f"""### Stragglers
 
 With 20 owners in flight on both sides, FedBuff reaches the target **{middle:.1f} times** ({low:.1f} to {high:.1f}) as
 fast as synchronous rounds. {_measured(found.where)}
@@ -123,7 +123,7 @@ def _hostile(held: hostile.Held) -> str:
     for rule in hostile.RULES:
         alike[*(f"{100 * mean(held.found[attack][rule].values()):.0f}" for attack in hostile.ATTACKS)].append(rule)
     rows = [["; ".join(rules), *figures] for figures, rules in alike.items()]
-    return f"""## Hostile owners
+    return f"""### Hostile owners
 
 Accuracy of the honest owners in percent, when two of ten attack `fedavg` on drawn images for ten versions. Honest
 updates have a norm near 0.4; `bound` is 1.0 and `tau` 0.5. {_measured(held.where)}
@@ -141,7 +141,7 @@ def _gpu(found: gpu.Card) -> str:
         return ""
     shown = (rate for rate in found.rates if rate.what.startswith(ON_A_GPU) and rate.precision != "fp16")
     rows = [[rate.what, rate.precision, f"{rate.figure:,.0f} {rate.unit}"] for rate in shown]
-    return f"""## On a GPU
+    return f"""### On a GPU
 
 These figures are from release {found.version} on one {found.device}, with random weights.
 `python -m scripts.bench_gpu` measures them in ten minutes.

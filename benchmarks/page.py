@@ -32,7 +32,7 @@ from benchmarks.first_run import FirstRun
 from benchmarks.gpu import Card
 from benchmarks.hostile import Held
 from benchmarks.many_clients import Crowded
-from benchmarks.markdown import place, table, verdict
+from benchmarks.markdown import place, table, verdict, with_generated
 from benchmarks.memory import Memory
 from benchmarks.overhead import Overhead, Repetition
 from benchmarks.peers import measurement as peers
@@ -54,8 +54,8 @@ its load before the measurement, and the versions.
 
 
 def write() -> None:
-    """Write docs/benchmarks.md."""
-    PAGE.write_text(overview.page(_results()), encoding="utf-8")
+    """Write the generated part of docs/benchmarks.md."""
+    PAGE.write_text(with_generated(PAGE, overview.page(_results())), encoding="utf-8")
 
 
 def details() -> str:

@@ -198,7 +198,7 @@ class Experiment(Frozen):
     `model.classes: null` stands for the earlier classes and then the new ones of the data.
     public: a data set of public images, for methods that need one; only workers of the pool read it.
     model: the frozen CLIP and its texts. method: what the owners train, and how the server merges it.
-    use_all_labels: `logistic` learns from all images, and cross-validation tests it (docs/cross-validation.md). With
+    use_all_labels: `logistic` learns from all images, and cross-validation tests it (docs/how-logistic-works.md). With
     privacy per image or group, it also trains on the validation images. Other methods ignore the key, and so do runs
     with `evaluate.patience` or `evaluate.thresholds: true`, which need validation images. `auto` is `true`, unless the
     run finds at its start that there are too many images, classes or owners for folds.

@@ -14,9 +14,9 @@ INTRODUCTION = f"""\
 # Accuracy on photographs
 
 This page shows what `quorate init` and `quorate run` reach: `logistic` on `{experiments.BACKBONE}` with [inner
-blocks](inner-blocks.md). Figures are the owners' mean accuracy in percent. A set without owners of its own gets four
-simulated ones, whose mixes of classes differ (Dirichlet(0.5)). The three sets with real owners come first in each
-table. [Another page](photos-methods.md) compares all methods.
+blocks](backbones.md#inner-blocks). Figures are the owners' mean accuracy in percent. A set without owners of its own
+gets four simulated ones, whose mixes of classes differ (Dirichlet(0.5)). The three sets with real owners come first in
+each table. [Another page](photos-methods.md) compares all methods.
 
 `make bench-photos SETS=FOLDER` writes both pages. The folder holds one data set per subfolder.
 """
@@ -24,9 +24,10 @@ table. [Another page](photos-methods.md) compares all methods.
 DEFAULT = f"""\
 ## The default beside pooled data
 
-These runs have exactly what `quorate init` writes: the image tower in int8, [cross-validation](cross-validation.md),
-and rounds until the model has settled. So each image is tested once, by a model that has learned from the other four
-folds. The figures are means of {experiments.CONDITION_SEEDS} seeds.
+These runs have exactly what `quorate init` writes: the image tower in int8,
+[cross-validation](how-logistic-works.md#cross-validation), and rounds until the model has settled. So each image is
+tested once, by a model that has learned from the other four folds. The figures are means of
+{experiments.CONDITION_SEEDS} seeds.
 
 *Pooled* is what you could do if the images were allowed to move: scikit-learn's logistic regression on the same frozen
 features of all owners, with the same folds. A cross-validation within the four training folds chooses its C from five
@@ -102,7 +103,7 @@ SETS = """\
 
 They are random samples of public sets, labelled by their authors. The sets are small, so differences below 2 points on
 one set and seed mean little. The defaults were chosen with these sets: most on the training and validation images of
-the fixed split, and [the rule that ends a run](measured-rounds.md#ending-early) on all images. So the figures are not
+the fixed split, and [the rule that ends a run](benchmarks.md#ending-early) on all images. So the figures are not
 those of unseen sets.
 
 | set | images | classes | owners | source |

@@ -1,4 +1,4 @@
-"""What it costs to end a run when the model has settled, and to go on beside a slow owner: docs/measured-rounds.md."""
+"""What it costs to end a run when the model has settled, and to go on beside a slow owner: docs/benchmarks.md."""
 
 import json
 from collections import defaultdict

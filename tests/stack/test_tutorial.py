@@ -1,4 +1,4 @@
-"""docs/tutorial.md and docs/second-month.md, typed as they stand, on five network namespaces with a folder each.
+"""docs/tutorial.md, typed as it stands, on five network namespaces with a folder each.
 
 The coordinator has a certificate of its own, with 20 days left. The test adds a shorter deadline, fewer versions
 for the last two runs, and an undisturbed run beforehand. In the first run, south is cut off for ten deadlines, and the
@@ -124,9 +124,10 @@ def as_module(line: str) -> list[str]:
     return [sys.executable, "-m", *shlex.split(line)]
 
 
-def follow_page(name: str, machines: dict[str, Machine]) -> None:
-    """Do what each block of a page says. The heading of its section says who types."""
-    for section in (DOCS / name).read_text().split("\n## ")[1:-1]:
+def follow_part(title: str, machines: dict[str, Machine]) -> None:
+    """Do what each block in a part of the tutorial says. The heading of its step says who types."""
+    part = (DOCS / "tutorial.md").read_text().split(f"\n## {title}\n")[1].split("\n## ")[0]
+    for section in part.split("\n### ")[1:]:
         machine = machines[re.search("coordinator|north|south|east|key", section.lower())[0]]
         for language, text in re.findall(r"^```(\w+)\n(.*?)^```$", section, flags=re.DOTALL | re.MULTILINE):
             if language == "yaml":
@@ -252,7 +253,7 @@ def machines(tmp_path_factory: pytest.TempPathFactory) -> Iterator[dict[str, Mac
         try:
             for machine in found.values():
                 machine.folder.mkdir()
-            follow_page("tutorial.md", found)
+            follow_part("The first model", found)
             yield found
         finally:
             for machine in reversed(found.values()):
@@ -304,9 +305,9 @@ def test_a_site_has_its_ledger_and_the_model_and_nothing_about_the_others(machin
 
 @pytest.fixture(scope="module")
 def later(machines: dict[str, Machine]) -> dict[str, Machine]:
-    """The machines at the end of the second page. It deletes runs, so its tests come last."""
+    """The machines at the end of the second month. It deletes runs, so its tests come last."""
     fill_hub_cache(machines["north"].hub_cache)
-    follow_page("second-month.md", machines)
+    follow_part("The second month", machines)
     return machines
 
 

@@ -1,4 +1,4 @@
-"""docs/upgrading.md: release 0.7 begins a run, and first the coordinator and then the site are upgraded under it."""
+"""docs/maintenance.md: release 0.7 begins a run, and first the coordinator and then the site are upgraded under it."""
 
 import json
 import os

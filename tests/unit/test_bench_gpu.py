@@ -50,7 +50,7 @@ def test_without_a_gpu_it_says_so_in_one_line() -> None:
 def test_one_call_fills_the_pages(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     rate = Rate(what="ViT-B-32", precision="bf16", figure=12_345, unit="images/s")
     monkeypatch.setattr(page, "RESULTS", shutil.copytree(page.RESULTS, tmp_path / "results"))
-    monkeypatch.setattr(page, "PAGE", tmp_path / "benchmarks.md")
+    monkeypatch.setattr(page, "PAGE", Path(shutil.copy(page.PAGE, tmp_path)))
     monkeypatch.setattr(torch.cuda, "is_available", lambda: True)
     monkeypatch.setattr(torch.cuda, "get_device_name", lambda _: "a new card")
     monkeypatch.setattr(bench_gpu, "measure", lambda *_, **__: [rate])  # it needs the card

@@ -2,6 +2,7 @@
 
 import math
 import re
+import shutil
 from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace
@@ -91,7 +92,7 @@ def test_the_job_adds_one_in_every_version(tmp_path: Path) -> None:
 
 def test_the_page_is_what_the_results_say(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     docs = page.PAGE.parent
-    monkeypatch.setattr(page, "PAGE", tmp_path / "benchmarks.md")
+    monkeypatch.setattr(page, "PAGE", Path(shutil.copy(page.PAGE, tmp_path)))
     page.write()
     assert page.PAGE.read_text(encoding="utf-8") == (docs / "benchmarks.md").read_text(encoding="utf-8")
 

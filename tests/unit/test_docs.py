@@ -221,12 +221,12 @@ def test_the_map_names_every_folder_of_plugins() -> None:
 
 
 def test_the_example_of_a_new_method_trains(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    source = next(b for b in blocks(read("docs/new-method.md"), "python") if "(LocalMethod)" in b)
+    source = next(b for b in blocks(read("docs/methods.md"), "python") if "(LocalMethod)" in b)
     assert len([line for line in source.splitlines() if line.strip()]) <= 24
     (tmp_path / "low_rank.py").write_text(source)
     monkeypatch.syspath_prepend(tmp_path)
     importlib.invalidate_caches()
-    words = next(w for w in calls(read("docs/new-method.md"), "quorate") if any("low_rank" in part for part in w))
+    words = next(w for w in calls(read("docs/methods.md"), "quorate") if any("low_rank" in part for part in w))
     choice = yaml.safe_load(words[words.index("--set") + 1].removeprefix("method="))
     method: Method = load(FAMILIES["method"], Choice.model_validate(choice))
     of = setting()

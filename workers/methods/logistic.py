@@ -78,7 +78,7 @@ class Logistic(Method):
         "Start here, for one class per image or for several labels (docs/labels.md). It needs no tuning and few "
         "rounds, whatever the owners or class names (docs/photos.md). It trains on the images that an owner had at "
         "its first update, so start a new run for new images. With `model.inner_blocks` it trains one model for the "
-        "owners and one for visitors (docs/inner-blocks.md). Try `quorate run experiments/logistic.yaml`."
+        "owners and one for visitors (docs/backbones.md). Try `quorate run experiments/logistic.yaml`."
     )
     costs = (
         "Owners: one pass over their features per update; they keep one number for each image, class and candidate. "

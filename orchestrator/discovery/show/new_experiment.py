@@ -78,7 +78,7 @@ rounds:
   floor: {floor}  # with how many a round may close at its deadline
 {evaluate}"""
 TOLERANCE, MIN_UPDATES = 0.05, 3
-"""docs/measured-rounds.md shows what they cost in accuracy."""
+"""docs/benchmarks.md shows what they cost in accuracy."""
 UNTIL_SETTLED = f"""\
   versions: 20  # at most
   tolerance: {TOLERANCE}  # end when a version changes the model by less than this; 0 makes all versions
