@@ -1,21 +1,38 @@
 """What `quorate adapt` records about a model. An adapter file has it among its facts."""
 
+import operator
+from typing import Literal
+
 from pydantic import Field, PositiveInt
 
 from quorate.schemas._paired import Difference
 from quorate.schemas.base import Frozen, Sha256, Shown
+from quorate.schemas.class_scores import Share
 from quorate.schemas.splits import Keys
+
+ShareSource = Literal["images", "run", "user"]
+
+
+class ClassShares(Frozen):
+    """How common the labelled classes are."""
+
+    of: dict[Shown, Share] = Field(description="by class; they add up to 1")
+    source: ShareSource = Field(description="the labelled images, the test images of the parent's run, or `--share`")
+    kept: bool = Field(description="the model expects these shares; otherwise it treats all classes as equally common")
 
 
 class AdaptationCheck(Frozen):
     """The adapted model beside two others, by balanced accuracy on images that none of them has learned from.
 
     `after` is the adapted model in both comparisons, and each `margin` is that of a 95 % interval.
+    `plain_given` and `plain_alone` compare the plain accuracy, for classes with the `shares` of the adaptation.
     """
 
     images: PositiveInt = Field(description="number of images that were scored")
     given: Difference = Field(description="`before` is the model that was adapted")
     alone: Difference = Field(description="`before` is a model of the new labels alone")
+    plain_given: Difference | None = Field(None, exclude_if=operator.not_, description="as `given`")
+    plain_alone: Difference | None = Field(None, exclude_if=operator.not_, description="as `alone`")
 
 
 class Adaptation(Frozen):
@@ -29,3 +46,4 @@ class Adaptation(Frozen):
     new_classes: tuple[Shown, ...] = Field((), description="classes that the parent lacked; they come last")
     unlabelled: tuple[Shown, ...] = Field((), description="classes without new images, which the parent decides on")
     check: AdaptationCheck | None = Field(None, description="null if there were too few images")
+    shares: ClassShares | None = Field(None, exclude_if=operator.not_, description="if the classes are uneven")

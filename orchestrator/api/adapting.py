@@ -1,26 +1,43 @@
 """The steps that `quorate adapt` and `quorate.adapt` share."""
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
 
 from quorate.orchestrator.discovery.reading import Choices
 from quorate.orchestrator.export import adapted_export
 from quorate.orchestrator.export.bundle import check_target
 from quorate.orchestrator.formatting import counted
-from quorate.orchestrator.use.adapting import check
+from quorate.orchestrator.use.adapting import check, shares
 from quorate.orchestrator.use.adapting.adaptation import Adapted, adapt
 from quorate.orchestrator.use.open_model import Opened
+from quorate.schemas.errors import ConfigError
 from quorate.workers.standard_settings import standard_settings
 
-__all__ = ["adapt_and_export", "check_target", "summary"]
+__all__ = ["adapt_and_export", "check_target", "shares_to_keep", "summary"]
+
+
+def shares_to_keep(keep_shares: bool, named: Mapping[str, float] | None) -> Mapping[str, float] | None:
+    """The argument `keep` for a user's two options. Raises ConfigError."""
+    if not isinstance(keep_shares, bool) or not isinstance(named, Mapping | None):
+        raise ConfigError("keep_shares takes True or False, and shares a dict", hint="write shares={'rare': 0.05}")
+    return named or ({} if keep_shares else None)
 
 
 @standard_settings()
 def adapt_and_export(
-    parent: Opened, images: Path, choices: Choices, to: Path, on_stage: Callable[[str], None] = lambda _: None
+    parent: Opened,
+    images: Path,
+    choices: Choices,
+    to: Path,
+    on_stage: Callable[[str], None] = lambda _: None,
+    *,
+    keep: Mapping[str, float] | None = None,
 ) -> Adapted:
-    """Adapt the model, and write it into a new folder. on_stage: is told what begins. Raises ConfigError, DataError."""
-    adapted = adapt(parent, images, choices, on_stage)
+    """Adapt the model, and write it into a new folder. Raises ConfigError, DataError.
+
+    on_stage: is told what begins. keep: as in `adapt`.
+    """
+    adapted = adapt(parent, images, choices, on_stage, keep)
     on_stage("writing and checking the adapted model")
     adapted_export.write(adapted, to)
     return adapted
@@ -33,5 +50,10 @@ def summary(adapted: Adapted) -> Iterator[str]:
     yield f"Adapted {step.parent} to {counted(step.images, 'image')} of {counted(classes, 'class')}."
     if step.check:
         yield check.title(step.check)
-        yield from (f"  {name:<18} {score:>7}" for name, score in check.rows(step.check))
+        heading = [("", "balanced", "plain")] if step.check.plain_given else []
+        for name, *scores in (*heading, *check.rows(step.check)):
+            yield f"  {name:<18}" + "".join(f"{score:>{9 if heading else 8}}" for score in scores)
     yield from check.verdict(step)
+    if classes > 1:
+        yield shares.assumption(step)
+        yield from shares.advice(step)

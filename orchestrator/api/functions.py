@@ -15,7 +15,7 @@ from quorate.infra.formats.yaml_files import Document
 from quorate.infra.settings import require_extra
 from quorate.orchestrator.api.comparison import Comparison
 from quorate.orchestrator.api.findings import Findings
-from quorate.orchestrator.api.hints import python_hints
+from quorate.orchestrator.api.hints import for_python, python_hints
 from quorate.orchestrator.api.result import Result
 from quorate.orchestrator.api.starting_message import print_starting
 from quorate.orchestrator.experiment.shipped import shipped
@@ -244,6 +244,8 @@ def adapt(
     images: str | Path,
     *,
     to: str | Path,
+    keep_shares: bool = False,
+    shares: Mapping[str, float] | None = None,
     layout: str | Sequence[str] = (),
     exclude: str | Sequence[str] = (),
     columns: Mapping[str, str | int | None] | None = None,
@@ -257,6 +259,7 @@ def adapt(
     """Adapt a model to a few labelled images, as `quorate adapt` does. Returns the new model, which is an export.
 
     model, images: as in `evaluate`. to: the new folder.
+    keep_shares: expect uneven classes, as in the images or the model's run. shares: name them, as in `{"rare": 0.05}`.
     layout, exclude, columns, root, encoding, rename, roles, unknown: as in `init`.
     verbose: whether to print on stderr how the result compares; `Result.adaptation` has the same figures.
     Raises ConfigError, DataError.
@@ -268,14 +271,14 @@ def adapt(
     from quorate.workers.standard_settings import standard_settings  # noqa: PLC0415
 
     choices = Choices.checked(layout, exclude, columns, root, encoding, classes=rename, roles=roles, unknown=unknown)
-    folder = Path(to).expanduser()
+    folder, keep = Path(to).expanduser(), adapting.shares_to_keep(keep_shares, shares)
     adapting.check_target(folder)
     with standard_settings(), ExitStack() as stack:
-        adapted = adapting.adapt_and_export(_opened(model, stack, check_objective), Path(images), choices, folder)
+        parent = _opened(model, stack, check_objective)
+        adapted = adapting.adapt_and_export(parent, Path(images), choices, folder, keep=keep)
     if verbose:
-        print(*map(plain, (*adapted.notes, *adapting.summary(adapted))), sep="\n", file=sys.stderr)
-    wanted = adapted.parent.wanted
-    return Result(folder, weights=wanted.weights, plugins=wanted.plugins, site=wanted.site)
+        print(*map(plain, (*adapted.notes, *map(for_python, adapting.summary(adapted)))), sep="\n", file=sys.stderr)
+    return Result(folder, weights=parent.wanted.weights, plugins=parent.wanted.plugins, site=parent.wanted.site)
 
 
 def _opened(model: str | Path | Result, stack: ExitStack, check: "Check | None" = None) -> "Opened":

@@ -23,6 +23,8 @@ REWORDED = {
     r"use --(method|backbone) ([\w./-]+)": r"use \1='\2'",
     r"--method\b": "method",
     r"--layout ": "layout=",
+    r"--keep-shares\b": "keep_shares=True",
+    r"--share CLASS=0\.05": "shares={CLASS: 0.05}",
     r"--onnx\b": "onnx=True",
     r"--root\b": "root=",
     r"(?<!\S)--name\b": "name",
@@ -36,6 +38,12 @@ def python_hints() -> Iterator[None]:
     try:
         yield
     except QuorateError as error:
-        for option, argument in REWORDED.items():
-            error.hint = "; ".join(re.sub(option, argument, clause) for clause in error.hint.split("; "))
+        error.hint = for_python(error.hint)
         raise
+
+
+def for_python(text: str) -> str:
+    """The text with Python's arguments in place of the options of a command."""
+    for option, argument in REWORDED.items():
+        text = "; ".join(re.sub(option, argument, clause) for clause in text.split("; "))
+    return text

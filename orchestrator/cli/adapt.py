@@ -1,6 +1,7 @@
 """`quorate adapt`: an owner's own model from a finished one and a few labelled images."""
 
 import shlex
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -17,22 +18,27 @@ from quorate.orchestrator.cli.options import FILE
 from quorate.orchestrator.cli.result_options import MODEL, MODEL_NAME
 from quorate.orchestrator.storage.model_lookup import Wanted
 from quorate.orchestrator.storage.run_folder import FOLDER
+from quorate.schemas.errors import ConfigError
 
 
 @click.command()
 @click.argument("model", type=MODEL_NAME)
 @click.argument("images", type=FILE)
 @click.option("--to", required=True, type=FILE, metavar="DIR", help="The new folder, which is an export.")
+@click.option("--keep-shares", is_flag=True, help="Expect uneven classes: as in IMAGES, or else as in the model's run.")
+@click.option("--share", "shares", multiple=True, metavar="CLASS=SHARE", help="Expect a class this often: rare=0.05.")
 @READING
 @MODEL
-def adapt(model: str, images: Path, to: Path, **options: Any) -> None:
+def adapt(model: str, images: Path, to: Path, keep_shares: bool, shares: tuple[str, ...], **options: Any) -> None:
     """Adapt a MODEL (a run, an export or an adapter) to a few labelled IMAGES. Nothing leaves this machine.
 
     IMAGES is a folder or a table that `quorate init` reads, an experiment, or a site.yaml. Five of each class are a
-    good start. They may lack classes of the model, and may have new ones.
+    good start. They may lack classes of the model, and may have new ones. All classes count as equally common, unless
+    you use --keep-shares or --share.
 
     Usually leave out --variant: adapt the main model, not the one for visitors.
     """
+    named = dict(map(_share, shares))
     print_starting(None)
     with loading_torch():
         from quorate.orchestrator.api import adapting  # noqa: PLC0415
@@ -43,10 +49,10 @@ def adapt(model: str, images: Path, to: Path, **options: Any) -> None:
 
     logs.setup("error")
     use_exact_arithmetic()
-    choices = take_choices(options)
+    choices, keep = take_choices(options), adapting.shares_to_keep(keep_shares, named)
     adapting.check_target(to)
     with open_model(Wanted(model, **options), check_objective) as parent, showing_encoding() as status:
-        adapted = adapting.adapt_and_export(parent, images, choices, to, partial(setattr, status, "text"))
+        adapted = adapting.adapt_and_export(parent, images, choices, to, partial(setattr, status, "text"), keep=keep)
     for note in adapted.notes:
         formatting.print_note(note)
     is_also_run = not to.is_absolute() and exists(FOLDER / to)
@@ -54,3 +60,11 @@ def adapt(model: str, images: Path, to: Path, **options: Any) -> None:
     formatting.print_lines(formatting.stdout(), "\n".join([*adapting.summary(adapted), f"wrote {folder}"]), wrap=True)
     evaluate = f"quorate evaluate {folder} OTHER_LABELLED_IMAGES {formatting.plain(adapted.options)}".rstrip()
     formatting.print_lines(formatting.stdout(), f"next: {evaluate}\nthen: quorate serve {folder}")
+
+
+def _share(text: str) -> tuple[str, float]:
+    name, equals, share = text.rpartition("=")
+    with suppress(ValueError):
+        if equals:
+            return name, float(share)
+    raise ConfigError(f"--share {text} needs a class and a number", hint="write --share rare=0.05 for 5 %")

@@ -6,7 +6,7 @@ from pathlib import Path
 from quorate.orchestrator.export import bundle, model_card
 from quorate.orchestrator.export._markdown import code, table, text
 from quorate.orchestrator.storage import _lineage, run_folder
-from quorate.orchestrator.use.adapting import check
+from quorate.orchestrator.use.adapting import check, shares
 from quorate.orchestrator.use.adapting.adaptation import Adapted
 from quorate.orchestrator.use.open_model import site_weights
 from quorate.schemas.adaptation import Adaptation
@@ -26,7 +26,7 @@ LIMITS = (
     "It is for images like those that it was adapted to. Measure it on others: `quorate evaluate MODEL IMAGES`.",
     "It has no flag for unfamiliar images and promises no error rate, even if the original model did. It gives any "
     "image one of its classes, also a blank one.",
-    "It treats all labelled classes as equally common. Its probabilities are only a rough guide.",
+    "Its probabilities are only a rough guide.",
 )
 PRIVACY = (
     "**The labelled images have no protection in this model.** The new weights are sums of their features, and show "
@@ -74,5 +74,5 @@ def _classes(facts: AdapterFacts, step: Adaptation) -> Iterator[str]:
 def _accuracy(step: Adaptation) -> Iterator[str]:
     if step.check:
         yield check.title(step.check)
-        yield table(("model", "balanced accuracy"), check.rows(step.check))
-    yield " ".join(check.verdict(step))
+        yield table(("model", *check.heading(step.check)), check.rows(step.check))
+    yield text(" ".join([*check.verdict(step), shares.assumption(step)]))

@@ -128,6 +128,45 @@ def test_too_few_images_give_no_comparison(labels):
     assert checked(labels, NOBODY) == (None, 1.0)
 
 
+def test_the_plain_accuracy_of_the_check_is_the_share_of_right_answers():
+    even = site(40, shift=1.0)
+    labels = even.take((even.y == 1) | (even.units % 8 == 0))
+    check = checked(labels, NOBODY, labels.y.bincount() / len(labels.y))[0]
+    for score, logits in (
+        (check.plain_given.before, labels.logits),
+        (check.plain_given.after, few_labels.left_out_answers(labels)),
+        (check.plain_alone.before, few_labels.left_out_answers(labels, 0.0)),
+    ):
+        assert score == pytest.approx(float((logits.argmax(dim=1) == labels.y).float().mean()))
+    assert check.given == checked(labels, NOBODY)[0].given
+
+
+def test_the_folds_answer_like_fits_with_shares_and_a_class_without_labels_keeps_its_probability():
+    labels, shares = site(10, classes=[0, 1, 3], noise=2.0), torch.tensor([0.8, 0.15, 0.0, 0.05])
+    left_out, is_first = few_labels.left_out_answers(labels), few_labels._folds(labels) == 0
+    temperature = few_labels.cautious_temperature(left_out[~is_first], labels.take(~is_first))
+    tensors = fit(labels.take(~is_first), temperature=temperature, shares=shares)
+    found = few_labels.with_shares(left_out, labels, shares).softmax(dim=1)
+    torch.testing.assert_close(
+        found[is_first], answers(tensors, labels.take(is_first)).softmax(dim=1), atol=1e-3, rtol=0
+    )
+    torch.testing.assert_close(found[:, 2], labels.logits.softmax(dim=1)[:, 2], atol=1e-5, rtol=0)
+
+
+def test_shares_raise_the_plain_accuracy_on_new_images_and_a_clear_rare_class_is_still_found():
+    shares = torch.tensor([0.7, 0.2, 0.05, 0.05])
+
+    def with_shares(noise):
+        test, found = site(200, noise=noise), []
+        for labels in (site(5, seed, noise=noise) for seed in range(1, 11)):
+            temperature = checked(labels, NOBODY, shares, keep=True)[1]
+            found.append(recalls(answers(fit(labels, temperature=temperature, shares=shares), test), test))
+        return torch.stack(found).mean(dim=0)
+
+    assert with_shares(2.0) @ shares > mean_recalls(site(200, noise=2.0), per_class=5, noise=2.0) @ shares + 0.1
+    assert with_shares(0.5).min() > 0.9
+
+
 def test_left_out_images_calibrate_a_model_that_is_too_sure():
     labels, test = site(50, noise=4.0), site(500, 1, noise=4.0)
 

@@ -13,6 +13,7 @@ from functools import cached_property
 import torch
 from torch import nn
 
+from quorate.schemas._doubt import TEMPERATURES
 from quorate.workers.inference._temperature import confidence
 from quorate.workers.linear.own_model import image_weights, indicators
 from quorate.workers.linear.personal_model import PersonalModel, with_new_classes
@@ -60,12 +61,19 @@ class Labels:
         return SharedRidge(self.x, self.widths, PENALTY)
 
 
-def fit(labels: Labels, *, trust: float = TRUST, temperature: float = 1.0) -> Tensors:
+def fit(
+    labels: Labels, *, trust: float = TRUST, temperature: float = 1.0, shares: torch.Tensor | None = None
+) -> Tensors:
     """The tensors of a PersonalModel. A class without labels keeps its probability from the given model.
 
     trust: 0 gives the model of the labels alone, which never names such a class.
+    shares: (classes,), how common each labelled class is, and 0 for the others. Without them all are equally common.
+    By Bayes' rule their logarithms add to the logits, which must be calibrated for that: see `cautious_temperature`.
     """
-    return _fits(labels, torch.ones_like(labels.y, dtype=torch.bool), [trust], temperature)[0]
+    tensors = _fits(labels, torch.ones_like(labels.y, dtype=torch.bool), [trust], temperature)[0]
+    if shares is not None:
+        tensors["bias"] = tensors["bias"] + shares.log().masked_fill(shares == 0, 0)
+    return tensors
 
 
 def answers(tensors: Tensors, labels: Labels) -> torch.Tensor:
@@ -91,6 +99,34 @@ def temperature(left_out: torch.Tensor, labels: Labels) -> float:
     """The one that calibrates these logits. One image of each group counts, because the others repeat it."""
     firsts = list({unit: place for place, unit in reversed(list(enumerate(labels.units.tolist())))}.values())
     return confidence(left_out[firsts], labels.y[firsts]).temperature()
+
+
+def cautious_temperature(left_out: torch.Tensor, labels: Labels) -> float:
+    """The one for a `fit` with shares. A model that is too sure would overrule them.
+
+    If the true class's logit is ahead by d on average, and each logit has normal noise of variance v, the calibrated
+    logits are d / v times these. A few images can overstate d by chance, so it is lowered by two standard errors.
+    """
+    is_present = labels.y.bincount(minlength=labels.classes) > 0
+    weights = image_weights(labels.y, balanced=True) / len(labels.y)
+    both = (left_out, indicators(labels.y, labels.classes))
+    logits, truth = (t[:, is_present] - t[:, is_present].mean(dim=1, keepdim=True) for t in both)
+    length = truth[0].square().sum()
+    lead = weights @ (logits * truth).sum(dim=1) / length
+    variance = _spread(logits - lead * truth, weights).square() / (is_present.sum() - 1)
+    error = (variance * labels.units.bincount(weights).square().sum() / length).sqrt()
+    if not lead > 2 * error:
+        return TEMPERATURES[-1]
+    return float((variance / (lead - 2 * error)).clamp(TEMPERATURES[0], TEMPERATURES[-1]))
+
+
+def with_shares(left_out: torch.Tensor, labels: Labels, shares: torch.Tensor) -> torch.Tensor:
+    """The `left_out_answers` of fits with these shares. The other folds choose the temperature for each image."""
+    folds, logits = _folds(labels), left_out[:, shares > 0]
+    others = (folds != fold for fold in range(FOLDS))
+    temperatures = torch.tensor([cautious_temperature(left_out[used], labels.take(used)) for used in others])
+    divided = (logits / temperatures[folds, None] + shares[shares > 0].log()).log_softmax(dim=1)
+    return left_out.masked_scatter(shares > 0, logits.logsumexp(dim=1, keepdim=True) + divided)
 
 
 def _folds(labels: Labels) -> torch.Tensor:

@@ -1,6 +1,6 @@
 """Adapts an opened model to labelled images."""
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from pathlib import Path
 
@@ -11,12 +11,13 @@ from quorate.orchestrator.discovery.reading import Choices
 from quorate.orchestrator.formatting import listed
 from quorate.orchestrator.storage import run_folder
 from quorate.orchestrator.use.adapting.check import checked
+from quorate.orchestrator.use.adapting.shares import class_shares
 from quorate.orchestrator.use.labelled.for_model import labelled_for
 from quorate.orchestrator.use.labelled.source import Labelled, model_names
 from quorate.orchestrator.use.labelled_features import readable_features
 from quorate.orchestrator.use.open_model import Opened
 from quorate.orchestrator.use.scoring.seen import record_of
-from quorate.schemas.adaptation import Adaptation
+from quorate.schemas.adaptation import Adaptation, AdaptationCheck, ClassShares
 from quorate.schemas.adapter import AdapterFacts
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.objective import IN_WORDS
@@ -51,21 +52,29 @@ class Adapted:
         return self.model.adapter.facts.adaptations[-1]
 
 
-def adapt(parent: Opened, source: Path, choices: Choices, on_stage: Callable[[str], None] = lambda _: None) -> Adapted:
-    """The model for the images of a folder, a table, an experiment or a site. Raises ConfigError, DataError."""
-    _check_model(parent.classifier)
-    if parent.wanted.error_rate is not None:
-        raise ConfigError("an adapted model promises no error rate", hint="do not name one")
+def adapt(
+    parent: Opened,
+    source: Path,
+    choices: Choices,
+    on_stage: Callable[[str], None] = lambda _: None,
+    keep: Mapping[str, float] | None = None,
+) -> Adapted:
+    """The model for the images of a folder, a table, an experiment or a site. Raises ConfigError, DataError.
+
+    keep: None treats all classes as equally common. Otherwise the model keeps their shares, of which it may name some.
+    """
+    _check_model(parent)
     known = parent.adapter.facts.classes
     labelled, added = labelled_for([parent], source, choices, parent.wanted.site)
     _check_images(labelled, known)
+    _shares(parent, labelled, keep)  # refuses wrong ones before the images are encoded
     labelled, features = readable_features(labelled, parent.classifier._image_features)
     classes, y = _classes(labelled, known)
+    shares = _shares(parent, labelled, keep)
     on_stage("fitting and comparing the models")
     with one_thread(), torch.no_grad():
         labels = _as_labels(parent.classifier, features, y, labelled, len(classes))
-        check, temperature = checked(labels, _is_seen(parent, labelled))
-        tensors = few_labels.fit(labels, temperature=temperature)
+        check, tensors = _checked_fit(labels, _is_seen(parent, labelled), shares, classes)
         found = few_labels.answers(tensors, labels).argmax(dim=1)
     step = Adaptation(
         parent=parent.name,
@@ -76,11 +85,26 @@ def adapt(parent: Opened, source: Path, choices: Choices, on_stage: Callable[[st
         new_classes=classes[len(known) :],
         unlabelled=tuple(name for place, name in enumerate(classes) if place not in y),
         check=check,
+        shares=shares,
     )
     left_out = (f"left out: {reason}" for reason in labelled.unreadable)
-    warnings = _warnings(step, classes, [classes[place] for place in found.tolist()])
+    warnings = _warnings(step, classes, [classes[place] for place in found.tolist()], keep is not None)
     notes = (*parent.notes_on_choice, *labelled.notes, *left_out, *warnings)
     return Adapted(_with_step(parent, step, tensors), parent, notes, str(_for_other_images(choices, added)))
+
+
+def _shares(parent: Opened, labelled: Labelled, keep: Mapping[str, float] | None) -> ClassShares | None:
+    classes, y = _classes(labelled, parent.adapter.facts.classes)
+    return class_shares(parent, [classes[place] for place in y], keep)
+
+
+def _checked_fit(
+    labels: Labels, is_seen: torch.Tensor, shares: ClassShares | None, classes: tuple[str, ...]
+) -> tuple[AdaptationCheck | None, Tensors]:
+    by_place = torch.tensor([shares.of.get(name, 0.0) for name in classes]) if shares else None
+    keep = shares is not None and shares.kept
+    check, temperature = checked(labels, is_seen, by_place, keep=keep)
+    return check, few_labels.fit(labels, temperature=temperature, shares=by_place if keep else None)
 
 
 def _for_other_images(choices: Choices, added: Option) -> Option:
@@ -106,11 +130,13 @@ def check_objective(facts: AdapterFacts) -> None:
         raise ConfigError(message, hint=hint)
 
 
-def _check_model(model: Classifier) -> None:
-    check_objective(model.facts)
-    if not model.module.cached:
+def _check_model(parent: Opened) -> None:
+    check_objective(parent.classifier.facts)
+    if not parent.classifier.module.cached:
         hint = "adapt a model of logistic, or train a run with start_from"
         raise ConfigError("this model changes the image tower, and adapting needs frozen features", hint=hint)
+    if parent.wanted.error_rate is not None:
+        raise ConfigError("an adapted model promises no error rate", hint="do not name one")
 
 
 def _check_images(labelled: Labelled, known: tuple[str, ...]) -> None:
@@ -162,7 +188,7 @@ def _with_step(parent: Opened, step: Adaptation, tensors: Tensors) -> Opened:
     return replace(parent, classifier=classifier, adapter=with_adaptation(parent.adapter, step, tensors))
 
 
-def _warnings(step: Adaptation, classes: tuple[str, ...], answers: list[str]) -> Iterator[str]:
+def _warnings(step: Adaptation, classes: tuple[str, ...], answers: list[str], wants_shares: bool) -> Iterator[str]:
     """answers: of the adapted model, for the labelled images."""
     known = [name for name in classes if name not in step.new_classes]
     for name in step.new_classes:
@@ -171,6 +197,8 @@ def _warnings(step: Adaptation, classes: tuple[str, ...], answers: list[str]) ->
         yield "images of a single class change no answer: add images of another class"
     elif step.unlabelled:
         yield f"no image has the class {listed(step.unlabelled)}, so the original model decides on that alone"
+    if wants_shares and not step.shares:
+        yield "there are no shares to keep, because your classes have equally many images"
     if taken := [name for name in answers if name in step.unlabelled]:
         yield (
             f"the adapted model still takes {len(taken):,} of your {len(answers):,} images for "
