@@ -8,6 +8,7 @@ from pydantic import Field
 from quorate.schemas.base import Frozen
 from quorate.schemas.class_scores import Cell, OptionalShare
 from quorate.schemas.objective import Objective
+from quorate.schemas.review import Review
 
 
 class Estimate(Frozen):
@@ -124,6 +125,7 @@ class Evaluation(Frozen):
     mistakes: tuple[Mistake, ...] = Field(description="all of them, the surest first")
     unreadable: tuple[str, ...] = Field(description="why files were left out, a line for each")
     notes: tuple[str, ...] = Field(description="on the model, and on how the images were read")
+    review: Review | None = Field(default=None, exclude_if=operator.not_, description="if one has shaped the images")
     options_of_run: str = Field(default="", description="the options for reading that were taken over from the run")
     other: "Evaluation | None" = Field(default=None, description="a second model on the same images")
     gain: Gain | None = Field(default=None, description="over the second model, on all images")
@@ -155,3 +157,4 @@ class EvaluationAtSites(Frozen):
     classes: tuple[ScoresOfClass, ...] = Field(description="of the owners that report scores per class")
     without_scores: tuple[str, ...] = Field(description="sites that have refused, or have not answered in time")
     warnings: tuple[str, ...]
+    review: Review | None = Field(default=None, exclude_if=operator.not_, description="as in the report of the run")

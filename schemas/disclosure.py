@@ -167,6 +167,20 @@ DISCLOSURES = (
         is_sent=lambda experiment: experiment.get("start_from"),
     ),
     Disclosure(
+        "how many tested images a review has changed or left out",
+        {"Description": "review", "ReviewCounts": "tested changed left_out"},
+        when="never with `privacy`, a `min_count` or `per_class: false`",
+        is_sent=lambda experiment: not experiment.get("privacy"),
+        is_allowed=lambda policy: policy.allows_all_counts,
+    ),
+    Disclosure(
+        "which classes lack test or training images or are in one fold, and why an owner has no test image",
+        {"Description": "gaps", "Gaps": "owners without_test without_training one_fold"},
+        when="with `evaluate.per_class`, and never with `privacy` or a `min_count`",
+        is_sent=DOUBT.is_sent,
+        is_allowed=DOUBT.is_allowed,
+    ),
+    Disclosure(
         "updates, which the method computes from the images and their labels",
         {"ClientResult": "update payload_bytes", "BlobRef": "key sha256 size"},
     ),

@@ -25,6 +25,7 @@ from quorate.schemas.privacy import keeps_scores
 from quorate.schemas.report import Accuracies, HeldOut
 from quorate.schemas.run_records import Event
 from quorate.schemas.thresholds import Decisions, ThresholdTest, decisions
+from quorate.schemas.untested import SiteTest
 
 T = TypeVar("T")
 
@@ -56,7 +57,7 @@ class Evaluations:
     keeps_scores: the run is on sites, and its privacy keeps all scores there.
     sites: all that were asked to take part; none in a site's own copy, which knows nothing of the others.
     start_differs: why version 0 is not the model that the run of `start_from` has reported; empty if it is.
-    earlier_thresholds: those of that model, by label.
+    earlier_thresholds: those of that model, by label. tests: as in the event `described`.
     """
 
     def __init__(self, events: Iterable[Event] = ()) -> None:
@@ -80,6 +81,7 @@ class Evaluations:
         self.keeps_scores = False
         self.start_differs = ""
         self.earlier_thresholds: dict[str, float] = {}
+        self.tests: dict[str, SiteTest] = {}
         self.last_complete = -1
         for event in events:
             self.add(event)
@@ -102,6 +104,7 @@ class Evaluations:
             self.held_out |= set(facts["held_out"])
             self.domains |= {name: tuple(domains) for name, domains in facts.get("domains", {}).items()}
             self.classes = tuple(facts.get("classes", self.classes))
+            self.tests |= {site: SiteTest.model_validate(test) for site, test in facts.get("tests", {}).items()}
         return self._add_scores(event) if event.event in ("evaluated", "unevaluated") else None
 
     def _add_scores(self, event: Event) -> Evaluation | None:

@@ -15,6 +15,7 @@ from quorate.schemas.errors import ConfigError
 from quorate.schemas.messages import ALL
 from quorate.schemas.privacy import PrivacySpent
 from quorate.schemas.run_records import Event
+from quorate.schemas.untested import SiteTest
 
 
 class Facts(Frozen, extra="ignore"):
@@ -31,8 +32,12 @@ class Problem(Facts):
 
 
 class Owners(Facts):
-    """Who takes part. clients: the numbers of images in each part. adapters: by client, unless all train the same."""
+    """Who takes part. clients: the numbers of images in each part. adapters: by client, unless all train the same.
 
+    tests: by site. The pool, and a site in its own copy, have the empty name.
+    """
+
+    tests: dict[str, SiteTest] = {}
     clients: dict[str, dict[str, int]] = {}
     held_out: tuple[str, ...] = ()
     domains: dict[str, tuple[str, ...]] = {}

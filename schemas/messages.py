@@ -18,8 +18,10 @@ from quorate.schemas.base import WIRE, Frozen, Label, Name, Sha256, Shown, Wire
 from quorate.schemas.benefit import Baselines
 from quorate.schemas.class_scores import ClassNumber, Predictions
 from quorate.schemas.privacy import Protection
+from quorate.schemas.review import ReviewCounts
 from quorate.schemas.splits import FOLDS, SplitChanges, SplitRecord
 from quorate.schemas.thresholds import ThresholdTest
+from quorate.schemas.untested import Gaps
 
 Kind = Literal["describe", "init", "encode", "train", "evaluate", "merge"]
 STARTING = ("describe", "init", "encode")
@@ -346,6 +348,7 @@ class Description(Frozen):
     flags: the workers know `Setting.flags`.
     recorded: with several labels, those that each client knows for some training images. A client without an entry
     knows all, because it lists labels. Workers before 0.19 send None. shares_lone_labels: as in the site's policy.
+    review, gaps: None if the site withholds them, whatever they are, and from workers before 0.21.
     """
 
     site: Name | None = None
@@ -361,6 +364,8 @@ class Description(Frozen):
     flags: bool = Field(default=False, exclude_if=operator.not_)
     recorded: dict[Name, tuple[Label, ...]] | None = Field(default=None, exclude_if=lambda recorded: recorded is None)
     shares_lone_labels: bool = Field(default=False, exclude_if=operator.not_)
+    review: ReviewCounts | None = Field(default=None, exclude_if=operator.not_)
+    gaps: Gaps | None = Field(default=None, exclude_if=operator.not_)
 
 
 class Rejected(Frozen):

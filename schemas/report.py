@@ -15,7 +15,9 @@ from quorate.schemas.class_scores import Cell, ClassScores, Scores
 from quorate.schemas.objective import StoredObjective
 from quorate.schemas.privacy import PrivacySpent
 from quorate.schemas.ranking import Ranking
+from quorate.schemas.review import Review
 from quorate.schemas.run_records import LedgerEntry
+from quorate.schemas.untested import Untested
 
 Accuracy = float | None
 """The share of images that are classified correctly, 0 to 1; null if it is unknown."""
@@ -117,6 +119,8 @@ class Report(Frozen):
     not_compared: str = Field("", exclude_if=operator.not_, description="why there is no `benefit`")
     change: Change | None = Field(None, exclude_if=operator.not_, description="with `start_from`: against version 0")
     trust: Trust | None = Field(None, exclude_if=operator.not_, description="near copies, contradicting labels")
+    review: Review | None = Field(None, exclude_if=operator.not_, description="if one has or may have shaped the test")
+    untested: Untested | None = Field(None, exclude_if=operator.not_, description="owners and classes without a test")
     scores: Scores = Field(Scores(), description="of the last version, on the test images of all training owners")
     classes: tuple[ClassScores, ...] = Field((), description="as `scores`, for each class; empty if they are unknown")
     confusion: tuple[Cell, ...] = Field(
@@ -147,6 +151,11 @@ class Report(Frozen):
     seed: NonNegativeInt
     code_version: str
     backbone_fingerprint: str
+
+    @property
+    def unlearned(self) -> set[str]:
+        """The classes that are tested with a model that has not learned them in this run."""
+        return {*self.untested.without_training, *self.untested.one_fold} if self.untested else set()
 
     @property
     def left_out(self) -> list[str]:

@@ -8,6 +8,7 @@ from pydantic import AwareDatetime, ConfigDict, Field
 from quorate.schemas.base import Frozen, Name, Sha256
 from quorate.schemas.experiment import Setting, StoredExperiment
 from quorate.schemas.messages import ClientResult, Count, Split
+from quorate.schemas.untested import SiteTest
 
 Sent = Literal["description", "model", "update", "answer", "refusal", "failure", "images", "own_model"]
 """What can leave a site. model: version 0, made without images. answer: a manifest. images: for a black box.
@@ -52,7 +53,7 @@ class KeptEvaluation(Frozen):
     """What a site knows of one version of one group's model. It is stored with the tensors.
 
     time: Unix seconds. model: the hash of the model's blob. clients, held_out, domains: as in a Description.
-    results: of the owners in this group, with the scores that did not leave.
+    results: of the owners in this group, with the scores that did not leave. test: None before release 0.21.
     """
 
     run: Name
@@ -67,3 +68,4 @@ class KeptEvaluation(Frozen):
     held_out: dict[Name, Split]
     domains: dict[Name, tuple[str, ...]]
     results: tuple[ClientResult, ...]
+    test: SiteTest | None = Field(default=None, exclude_if=operator.not_)

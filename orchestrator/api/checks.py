@@ -7,6 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from quorate.infra.settings import Settings
+from quorate.orchestrator.api import untested_warnings
 from quorate.orchestrator.api._site_weights import check_copies
 from quorate.orchestrator.api.encoding_time import encoding_time
 from quorate.orchestrator.api.findings import Findings
@@ -56,13 +57,14 @@ def check_experiment(plan: Plan, environment: Settings, findings: Findings) -> N
     else:
         with findings.step("reading the data") as status:
             images, owners = preflight.read_data(experiment, environment)
-            findings.warnings += data_warnings(images, owners.for_display(experiment.data))
+            findings.warnings += data_warnings(images, owners.for_display(experiment.data), untested_warnings.REPLACED)
             if earlier := starting_model.earlier_run(experiment):
                 owners = _owners_after(earlier, Splitter.of(experiment, experiment.data), images, findings)
                 facts = starting_model.read(str(experiment.start_from)).facts
                 findings.warnings += _earlier_classes.warnings(facts, experiment, plan.method, owners.classes)
             classes, paths = starting_model.classes_of(experiment, owners.classes), images.paths
             shown = owners.for_display(experiment.data)
+            findings.warnings += untested_warnings.of_experiment(experiment, shown)
             _check_images(shown, findings, status, decoded=experiment.data.params.get("on_unreadable") == "skip")
             findings.summary += _unknown_labels(images)
             findings.problems += preflight.data_problems(experiment, owners)
@@ -119,7 +121,8 @@ def check_site(site: SiteData, environment: Settings, findings: Findings) -> Non
     with findings.step("reading the data") as status:
         images = with_copies(read_images(site.data, environment.cache), environment.cache)
         owners = owners_of(images, site.data, seed=0, site="site")
-        findings.warnings += data_warnings(images, owners)
+        findings.warnings += data_warnings(images, owners, untested_warnings.REPLACED)
+        findings.warnings += untested_warnings.of_site(site, images, owners)
         _check_images(owners, findings, status, decoded=site.data.params.get("on_unreadable") == "skip")
         findings.summary += _unknown_labels(images)
         findings.warnings += name_warnings(owners.classes)

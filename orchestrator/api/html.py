@@ -8,6 +8,7 @@ from quorate.orchestrator.formatting import percent, plain
 from quorate.orchestrator.reports import _sections
 from quorate.orchestrator.reports._sentences import headline
 from quorate.orchestrator.reports.absences import not_counting
+from quorate.orchestrator.reports.reviews import after_review
 from quorate.schemas.measure import measure_of, owner_scores
 from quorate.schemas.report import Report
 
@@ -65,7 +66,7 @@ def in_brief(report: Report) -> str:
     others = {"alone": report.benefit.mean.alone, "personal": report.benefit.mean.personal} if report.benefit else {}
     others = {"mAP": report.scores.average_precision} if report.ranking else others
     said += "".join(f", {name} {percent(value)}" for name, value in others.items() if value is not None)
-    return said + not_counting(report.left_out)
+    return said + not_counting(report.left_out) + after_review(report.review)
 
 
 def of_result(report: Report, clients: Sequence[Mapping[str, Any]]) -> str:
@@ -82,7 +83,7 @@ def of_result(report: Report, clients: Sequence[Mapping[str, Any]]) -> str:
     compared = [name for name in COMPARED if not report.ranking and any(row.get(name) is not None for row in clients)]
     lacking = not_counting([*report.left_out, *scores.only_final()])
     parts = [
-        paragraph(head + " → ".join(map(percent, headline(report))) + lacking),
+        paragraph(head + " → ".join(map(percent, headline(report))) + lacking + after_review(report.review)),
         table(owners, ("client", "images", "zero_shot", measure, *compared)),
         _verdict(report),
     ]

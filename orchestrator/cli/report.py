@@ -93,8 +93,8 @@ def _print_run(catalog: RunCatalog, run: RunTimeline, *, verbose: bool) -> None:
     if run.report and not verbose:
         plain_text.print_summary(run.report, FOLDER / run.run, console, started=started)
         return
-    answer = short_report.result(run.report, run.method) if run.report else None
-    said = [next(answer)] if answer else short_report.so_far(run, *catalog.scores(run))
+    answer = short_report.opening(run.report, run.method) if run.report else None
+    said = answer or short_report.so_far(run, *catalog.scores(run))
     formatting.print_lines(console, "\n".join(said), wrap=True)
     if verbose:
         console.print()

@@ -19,6 +19,7 @@ from quorate.schemas.decisions import Decision, Postponed, read_entry
 from quorate.schemas.experiment import Setting
 from quorate.schemas.messages import Description, Manifest, TaskFailure
 from quorate.schemas.run_records import OpenTask
+from quorate.schemas.untested import SiteTest
 from quorate.workers.method import Method
 
 
@@ -80,6 +81,12 @@ def _site_classes(descriptions: Iterable[Description]) -> dict[str, dict[str, tu
     return {"site_classes": classes} if classes else {}
 
 
+def _tests(descriptions: Iterable[Description]) -> dict[str, dict[str, Any]]:
+    """The fact `tests`."""
+    tests = {d.site or "": SiteTest(classes=d.classes, review=d.review, gaps=d.gaps) for d in descriptions}
+    return {"tests": {site: test.model_dump(mode="json", exclude_defaults=True) for site, test in tests.items()}}
+
+
 def described_facts(
     plan: Plan,
     setting: Setting,
@@ -101,6 +108,7 @@ def described_facts(
         **adapters(plan.method, clients),
         **digests(setting.split),
         **_site_classes(descriptions),
+        **_tests(descriptions),
     }
 
 
@@ -119,4 +127,5 @@ def _first_warnings(plan: Plan, descriptions: Collection[Description]) -> Iterat
 def site_facts(site: str, found: Description) -> dict[str, Any]:
     """What the event `joined` says of a site."""
     clients = {client: split.model_dump() for client, split in found.clients.items()}
-    return {"site": site, "held_out": sorted(found.held_out), "domains": found.domains, "clients": clients}
+    facts = {"site": site, "held_out": sorted(found.held_out), "domains": found.domains, "clients": clients}
+    return facts | _tests([found])

@@ -22,7 +22,7 @@ from quorate.orchestrator.export._card_privacy import (  # noqa: F401 - earlier 
 )
 from quorate.orchestrator.export._markdown import code, table, text
 from quorate.orchestrator.formatting import percent, size
-from quorate.orchestrator.reports import summary
+from quorate.orchestrator.reports import reviews, summary, untested
 from quorate.orchestrator.reports.absences import not_counting
 from quorate.orchestrator.reports.confidence_intervals import _grouped_wilson
 from quorate.schemas.adapter import AdapterFacts
@@ -41,6 +41,8 @@ PERSONAL_INCLUDED = (
 )
 PERSONAL_MISSING = "The owners' personal models are not included: their private state is not in this store."
 PERSONAL_AT_SITE = "The personal models of this site are not included: `--owner` exports one."
+
+NO_TEST = "The owners have no test images."
 
 LIBRARIES = ("torch", "open_clip_torch")
 
@@ -139,7 +141,7 @@ def write(card: CardData) -> str:
         *_use(card, has_held_out=bool(evaluations.held_out & scores.keys())),
         *_data(card, evaluations, scores),
         *_card_lineage.section(card.events),
-        *(_auc(card, evaluations, report) if report.ranking else _accuracy(card, evaluations, scores)),
+        *(_auc(card, evaluations, report) if report.ranking else _accuracy(card, evaluations, report, scores)),
         *_card_sections.sections(report),
         *_card_limits.section(card.facts, evaluations.spec.get("error_rate"), is_of_site=bool(card.site)),
         *_method(card),
@@ -234,9 +236,10 @@ def _data(card: CardData, evaluations: Evaluations, scores: Mapping[str, Score])
     ]
 
 
-def _accuracy(card: CardData, evaluations: Evaluations, scores: Mapping[str, Score]) -> list[str]:
+def _accuracy(card: CardData, evaluations: Evaluations, report: Report, scores: Mapping[str, Score]) -> list[str]:
     if not scores:
-        return ["## Accuracy", SCORES_KEPT if evaluations.keeps_scores else "The last version was not evaluated."]
+        why = NO_TEST if untested.has_no_test(report) else "The last version was not evaluated."
+        return ["## Accuracy", SCORES_KEPT if evaluations.keeps_scores else why]
     domains: dict[str, list[Score]] = {}
     for name, score in scores.items():
         domains.setdefault(_domain(evaluations, name), []).append(score)
@@ -248,7 +251,7 @@ def _accuracy(card: CardData, evaluations: Evaluations, scores: Mapping[str, Sco
     return [
         "## Accuracy",
         *_personal_accuracy(card, evaluations),
-        _tested(card, evaluations),
+        _tested(card, evaluations, report),
         *filter(None, [ACCURACY.get(card.facts.objective)]),
         *(f"- {name}: {percent(value)}" for name, value in ranking.items()),
         table(("domain", *columns), [(text(name), *_cells(of_domain)) for name, of_domain in sorted(domains.items())]),
@@ -260,14 +263,15 @@ def _accuracy(card: CardData, evaluations: Evaluations, scores: Mapping[str, Sco
 
 def _auc(card: CardData, evaluations: Evaluations, report: Report) -> list[str]:
     personal = _card_ranking.personal(report, card.facts.client) if evaluations.spec.get("personal") else ()
-    return ["## AUC", *personal, _tested(card, evaluations), *_card_ranking.scores(report, evaluations)]
+    return ["## AUC", *personal, _tested(card, evaluations, report), *_card_ranking.scores(report, evaluations)]
 
 
-def _tested(card: CardData, evaluations: Evaluations) -> str:
+def _tested(card: CardData, evaluations: Evaluations, report: Report) -> str:
     group = " Each owner used its own variant, which may be another one." if card.facts.group else ""
     folds = " Models that leave out one fold stand in for it." if evaluations.cross_validated else ""
+    after = reviews.after_review(report.review)
     lacking = text(not_counting(evaluations.unscored(card.facts.version)))
-    return f"Version {card.facts.version} on the owners' test images{lacking}.{group}{folds}"
+    return f"Version {card.facts.version} on the owners' test images{lacking}{after}.{group}{folds}"
 
 
 def _personal_accuracy(card: CardData, evaluations: Evaluations) -> Iterator[str]:

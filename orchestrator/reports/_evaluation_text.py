@@ -7,7 +7,9 @@ from rich.console import Console
 
 from quorate.orchestrator import formatting
 from quorate.orchestrator.formatting import counted, listed, percent, plain
+from quorate.orchestrator.reports import reviews
 from quorate.schemas._scored import Estimate, Evaluation, EvaluationAtSites, Gain, Scores, ScoresOfClass
+from quorate.schemas.review import Review
 
 MOST_ROWS = 30
 """Rows of a table in the terminal. Of more classes, those with the lowest sensitivity or AUC are shown."""
@@ -121,6 +123,7 @@ def result(evaluation: Evaluation) -> str:
     said += ", but it has learned from these or their groups." if _is_all_seen(evaluation) else "."
     if not (_is_all_seen(evaluation) or (evaluation.seen and evaluation.seen.is_complete)):
         said += " It may have learned from some of these."
+    said += _after_review(evaluation.review)
     said += _weakest_label(scores.classes) if scores.mean_auc else _weakest_class(scores.classes)
     for name, parts in evaluation.by.items():
         found = {value: part.mean_auc if scores.mean_auc else part.accuracy for value, part in parts.items()}
@@ -169,7 +172,8 @@ def print_at_sites(found: EvaluationAtSites, console: Console) -> None:
     _print_scores(f"run {found.run}", [table for table in tables if table.rows], lines, console)
     if found.total:
         verdict = f"Result: the model is right on {interval(found.total.accuracy, ' %')}"
-        verdict += f" of {counted(found.total.images, 'image')}.{_weakest_class(found.classes)}"
+        verdict += f" of {counted(found.total.images, 'image')}.{_after_review(found.review)}"
+        verdict += _weakest_class(found.classes)
         verdict += _weakest_part("owner", {name: own.accuracy for name, own in found.owners.items()})
         step = "Next: each owner can see its mistakes at its site."
         print_ending(verdict, [step, "quorate evaluate MODEL site.yaml --html"], console)
@@ -187,6 +191,10 @@ def _print_scores(title: str, tables: Sequence[Table], lines: Sequence[str], con
 def _print_sentences(lines: Sequence[str], console: Console) -> None:
     for line in lines:
         formatting.print_lines(console, "\n".join(formatting.wrapped(plain(line), console.width, "  ")))
+
+
+def _after_review(review: Review | None) -> str:
+    return "".join(f" {text[0].upper()}{text[1:]}." for text in reviews.sentences(review, "score"))
 
 
 def _is_all_seen(evaluation: Evaluation) -> bool:

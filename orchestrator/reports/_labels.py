@@ -1,6 +1,6 @@
 """What a report says about each of several labels: its AUC, and what its threshold gives."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from math import isclose
 from statistics import fmean
 
@@ -36,14 +36,14 @@ def note(labels: Sequence[ScoresOfClass]) -> str:
     return MEANING + (CHOSEN if _has_chosen_thresholds(labels) else "")
 
 
-def summary(labels: Sequence[ScoresOfClass]) -> Iterator[str]:
-    """Yield one sentence on the thresholds, and one on the weakest labels."""
+def summary(labels: Sequence[ScoresOfClass], unlearned: Collection[str] = ()) -> Iterator[str]:
+    """Yield one sentence on the thresholds, and one on the weakest labels, other than the unlearned ones."""
     pairs = [(c.sensitivity.value, c.specificity.value) for c in labels if c.sensitivity and c.specificity]
     if pairs:
         sensitivity, specificity = (percent(fmean(side)) for side in zip(*pairs, strict=True))
         at = "the labels' thresholds" if _has_chosen_thresholds(labels) else "a threshold of 50 %"
         yield Answer(f"at {at}: mean sensitivity {sensitivity}, specificity {specificity}")
-    aucs = {c.name: c.auc.value for c in _weakest_first(labels) if c.auc}
+    aucs = {c.name: c.auc.value for c in _weakest_first(labels) if c.auc and c.name not in unlearned}
     if len(set(aucs.values())) > 1:
         weakest = list(aucs)[: min(_WEAKEST, len(aucs) - 1)]
         yield Answer(f"lowest AUC of {len(aucs):,} labels: {listed([f'{n} {percent(aucs[n])}' for n in weakest])}")
@@ -66,7 +66,8 @@ def table(labels: Sequence[ScoresOfClass], most: int) -> Rows:
 
 def failures(report: Report) -> Iterator[str]:
     """Yield the labels that the model never finds, that it may only guess, and that nobody could test."""
-    labels = report.ranking.labels if report.ranking else ()
+    unlearned = report.unlearned
+    labels = [c for c in report.ranking.labels if c.name not in unlearned] if report.ranking else []
     if missed := _never_found(report, labels):
         yield f"the model never finds {_named(missed)}{_cure(report, labels)}"
     if guessed := [c.name for c in _weakest_first(labels) if c.auc and c.auc.low <= CHANCE]:

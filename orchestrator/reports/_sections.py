@@ -4,11 +4,11 @@ The terminal, the page, notebooks and the model card all show these sections. To
 them, write a function that returns a `Section`, and name it in `sections`.
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass
 
 from quorate.orchestrator.formatting import listed
-from quorate.orchestrator.reports import _doubt, _labels, _sentences, _tables, _trust, absences
+from quorate.orchestrator.reports import _doubt, _labels, _sentences, _tables, _trust, absences, reviews, untested
 from quorate.orchestrator.reports._tables import Rows
 from quorate.schemas._trust import Trust
 from quorate.schemas.measure import measure_of
@@ -53,17 +53,21 @@ CROSS_VALIDATION = (
 
 def sections(report: Report, room: Room = TERMINAL) -> list[Section]:
     """The sections that have something to say, in the order in which they are shown."""
-    makers = (_missing, _folds, _distrust, _failures, _each_label, _joining, _earlier, _reliability)
+    makers = (_review, _missing, _untested, _folds, _distrust, _failures, _each_label, _joining, _earlier, _reliability)
     made = (make(report, room) for make in makers)
     return [section for section in made if section.sentences or section.table or section.details]
 
 
-def labels(ranking: Ranking | None, room: Room) -> Section:
-    """The section on each of several labels. It needs no report, so the page of an unfinished run has it too."""
+def labels(ranking: Ranking | None, room: Room, unlearned: Collection[str] = ()) -> Section:
+    """The section on each of several labels. It needs no report, so the page of an unfinished run has it too.
+
+    unlearned: labels whose scores say nothing about the model, and that no sentence names as its weakest.
+    """
     key, title = "labels", "Labels"
     if not (found := ranking.labels if ranking else ()):
         return Section(key, title)
-    return Section(key, title, list(_labels.summary(found)), _labels.table(found, room.rows), note=_labels.note(found))
+    sentences = list(_labels.summary(found, unlearned))
+    return Section(key, title, sentences, _labels.table(found, room.rows), note=_labels.note(found))
 
 
 def warnings(report: Report, most: int) -> Iterator[str]:
@@ -71,6 +75,17 @@ def warnings(report: Report, most: int) -> Iterator[str]:
     yield from (f"warning: {warning}" for warning in report.warnings[:most])
     if len(report.warnings) > most:
         yield f"report.json has all {len(report.warnings)} warnings"
+
+
+def _review(report: Report, room: Room) -> Section:
+    sentences = list(reviews.sentences(report.review, measure_of(report)))
+    if reviews.warning(report.review):
+        return Section("review", "A review has shaped the test", sentences, note=reviews.MEANING)
+    return Section("review-unknown", "Has a review shaped the test?", sentences)
+
+
+def _untested(report: Report, room: Room) -> Section:
+    return Section("untested", "What cannot be tested", list(untested.sentences(report)))
 
 
 def _missing(report: Report, room: Room) -> Section:
@@ -101,7 +116,7 @@ def _failures(report: Report, room: Room) -> Section:
 
 
 def _each_label(report: Report, room: Room) -> Section:
-    return labels(report.ranking, room)
+    return labels(report.ranking, room, report.unlearned)
 
 
 def _reliability(report: Report, room: Room) -> Section:

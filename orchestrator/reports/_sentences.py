@@ -1,6 +1,6 @@
 """Says in plain sentences where joining has helped or hurt, where the model fails, and what a run has changed."""
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from math import sqrt
 
 from quorate.orchestrator.formatting import counted, listed, percent
@@ -55,7 +55,7 @@ def failures(report: Report) -> Iterator[str]:
     if report.ranking is None:
         yield from _commonest_class(report)
         yield from _never_found(report)
-    if report.benefit and (missed := list(report.benefit.never_found)):
+    if report.benefit and (missed := _learned(report, report.benefit.never_found)):
         what = counted(len(missed), "label" if report.ranking else "class")
         at = " at their threshold of 50 %" if report.ranking else ""
         yield f"personal models never find {what}{at}: {listed(missed, MOST_NAMED)}"
@@ -64,8 +64,14 @@ def failures(report: Report) -> Iterator[str]:
 
 def _never_found(report: Report) -> Iterator[str]:
     model = "the joint model" if report.benefit and report.benefit.mean.personal is not None else "the model"
-    if missed := [c.name for c in report.classes if c.images and not c.recall]:
+    if missed := _learned(report, (c.name for c in report.classes if c.images and not c.recall)):
         yield f"{model} never finds {counted(len(missed), 'class')}: {listed(missed, MOST_NAMED)}"
+
+
+def _learned(report: Report, names: Iterable[str]) -> list[str]:
+    """Those of the classes that the test could have found."""
+    unlearned = report.unlearned
+    return [name for name in names if name not in unlearned]
 
 
 def headline(report: Report) -> tuple[float | None, float | None]:

@@ -121,7 +121,7 @@ def print_summary(
 def print_everything(report: Report, folder: Path, console: Console, file: Path | None = None) -> None:
     """Print what a run ends with under `--verbose`: its answer, the whole report, its files and all next steps."""
     experiment = _started(folder).experiment
-    _print_sentences([next(short_report.result(report, next_steps.method_name(experiment))), ""], console)
+    _print_sentences([*short_report.opening(report, next_steps.method_name(experiment)), ""], console)
     print_report(report, console)
     if is_dir(folder):
         _print_sentences([f"{folder}/ holds {', '.join(sorted(p.name for p in folder.iterdir()))}", ""], console)

@@ -5,7 +5,7 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from quorate.orchestrator.formatting import ago, counted, duration, listed, percent, plain, wrapped
-from quorate.orchestrator.reports import _sections
+from quorate.orchestrator.reports import _sections, reviews, untested
 from quorate.orchestrator.reports._sentences import (
     MOST_NAMED,
     TOO_FEW,
@@ -23,7 +23,7 @@ from quorate.orchestrator.reports.screen import Step, screen
 from quorate.schemas.benefit import PERSONAL_METHODS, Question
 from quorate.schemas.class_scores import ranking_scores
 from quorate.schemas.events import WaitingEvent
-from quorate.schemas.measure import Measure, owner_scores
+from quorate.schemas.measure import Measure, measure_of, owner_scores
 from quorate.schemas.objective import ACCURACY
 from quorate.schemas.report import Accuracies, Report
 from quorate.schemas.timeline import RunTimeline
@@ -49,19 +49,33 @@ def result(report: Report, method: str = "") -> Iterator[str]:
         yield f"Result: run {report.run} {how} after {counted(report.version, 'version')}."
         yield from [f"reason: {report.reason}"] if report.reason else []
     elif after is None:
-        yield "Result: the model is trained, but no owner has reported its accuracy."
+        yield f"Result: the model is trained, but {_why_no_score(report)}."
     if after is not None:
         model = "joint model" if len(accuracy.final) > 1 and not (benefit and benefit.baseline) else "model"
         start = f"Result: the {model} has" if report.status == "finished" else "Its last model has"
         if method in PERSONAL_METHODS and len(accuracy.final) > 1:
             start = f"{'Result: the' if report.status == 'finished' else 'Its last'} personal models have"
-        yield f"{start} {_score(report)}."
+        yield f"{start} {_score(report)}{reviews.after_review(report.review)}."
         yield from _owners(accuracy, "AUC at" if report.ranking else "Mean of")
     yield from _held_out(accuracy)
     if after is not None and (said := " ".join(meaning(report))):
         yield said
     answers = (s for section in _sections.sections(report) for s in section.sentences if isinstance(s, Answer))
     yield from (f"{answer[0].upper()}{answer[1:]}." for answer in answers)
+
+
+def opening(report: Report, method: str = "") -> list[str]:
+    """What a full report begins with: the answer, and the counts of a review that has shaped it."""
+    warned = reviews.warning(report.review, measure_of(report))
+    return [next(result(report, method)), *(f"{text[0].upper()}{text[1:]}." for text in warned)]
+
+
+def _why_no_score(report: Report) -> str:
+    if untested.has_no_test(report):
+        return "its owners have no test images"
+    if report.privacy and report.privacy.unit != "client" and not report.left_out:
+        return "privacy keeps its scores at the sites"
+    return "no owner has reported its accuracy"
 
 
 def meaning(report: Report) -> Iterator[str]:
@@ -99,7 +113,8 @@ def worries(report: Report) -> list[str]:
         section.key: [s for s in section.sentences if not isinstance(s, Answer | Detail)]
         for section in _sections.sections(report)
     }
-    first = [*said.pop("missing", []), *said.pop("trust", []), *report.warnings]
+    keys = ("review", "missing", "trust", "untested")
+    first = [*(sentence for key in keys for sentence in said.pop(key, [])), *report.warnings]
     if skipped := sum(report.skipped.values()):
         first.append(f"left out {counted(skipped, 'file')} that cannot be read as images")
     return [*first, *(sentence for sentences in said.values() for sentence in sentences)]

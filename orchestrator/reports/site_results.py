@@ -6,6 +6,7 @@ from typing import Any
 from rich.console import Console
 
 from quorate.orchestrator.formatting import ago, percent, print_lines, table
+from quorate.orchestrator.reports import reviews
 from quorate.orchestrator.storage.kept_versions import (  # noqa: F401 - earlier releases had these names here
     COUNTS,
     evaluations_up_to,
@@ -13,6 +14,7 @@ from quorate.orchestrator.storage.kept_versions import (  # noqa: F401 - earlier
 )
 from quorate.schemas.messages import ClientResult
 from quorate.schemas.ranking import AUC, ZERO_SHOT_AUC
+from quorate.schemas.review import Review, ReviewCounts
 from quorate.workers.governance.kept_results import KeptResults
 from quorate.workers.governance.site_file import site_here
 
@@ -34,6 +36,7 @@ def own_scores(results: KeptResults) -> Iterator[dict[str, Any]]:
         now = {r.client: r for e in evaluations if e.version == last.version for r in e.results}
         experiment = last.setting.experiment
         facts = {"run": run, "version": last.version, "versions": experiment.rounds.versions, "last": last.time}
+        facts |= _review(last.test.review if last.test else None)
         for owner in (*last.clients, *last.held_out):
             result = now.get(owner, ClientResult(client=owner))
             untrained = before.get(owner, {})
@@ -45,6 +48,11 @@ def own_scores(results: KeptResults) -> Iterator[dict[str, Any]]:
             split = last.clients.get(owner)
             in_folds = {"cross_validated": True} if split and split.cross_validated and not split.test else {}
             yield facts | {"owner": owner, "balanced": balanced} | scores | in_folds | _aucs(result, untrained)
+
+
+def _review(counts: ReviewCounts | None) -> dict[str, Any]:
+    """The counts of the whole site, if a review has shaped its test."""
+    return {"review": counts.model_dump()} if counts and (counts.changed or counts.left_out) else {}
 
 
 def _aucs(result: ClientResult, untrained: Mapping[str, float]) -> dict[str, Any]:
@@ -77,3 +85,5 @@ def _print_table(rows: Sequence[dict[str, Any]], measure: str, console: Console)
         title += f" (balanced for {', '.join(dict.fromkeys(row['run'] for row in rows if row['balanced']))})"
     print_lines(console, title, wrap=True)
     console.print(table(head, cells, left=2))
+    for run, review in {row["run"]: Review(**row["review"]) for row in rows if "review" in row}.items():
+        print_lines(console, f"{run}: {reviews.warning(review, measure)[0]}", wrap=True)

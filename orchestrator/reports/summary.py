@@ -7,6 +7,8 @@ from typing import Any
 from quorate.orchestrator.reports import absences
 from quorate.orchestrator.reports._trust import trust_at
 from quorate.orchestrator.reports.ranking import ranking_at
+from quorate.orchestrator.reports.reviews import review_at
+from quorate.orchestrator.reports.untested import untested_in
 from quorate.schemas import events as kinds
 from quorate.schemas._questions import Answers
 from quorate.schemas._reliability import ReportedDoubt
@@ -84,6 +86,8 @@ def scores_at(evaluations: Evaluations, version: int) -> dict[str, Any]:
         "not_compared": answers.why_not_compared(),
         "change": answers.change(),
         "trust": trust_at(evaluations, version),
+        "review": review_at(evaluations, version),
+        "untested": untested_in(evaluations),
         "scores": evaluations.scores(version),
         "classes": evaluations.class_scores(version),
         "confusion": evaluations.confusion(version),

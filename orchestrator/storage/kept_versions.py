@@ -41,6 +41,7 @@ def journal(evaluations: Sequence[KeptEvaluation]) -> list[Event]:
     started |= {"earlier": last.setting.earlier.run} if last.setting.earlier else {}
     described = last.model_dump(mode="json", include={"clients", "domains"}) | {"held_out": sorted(last.held_out)}
     described |= last.setting.model_dump(mode="json", include={"classes", "fingerprint"})
+    described |= {"tests": {"": last.test.model_dump(mode="json")}} if last.test else {}
     return [
         _event("started", first, None, started | {"code_version": last.code_version, "virtual": False}),
         _event("described", first, None, described),

@@ -43,8 +43,13 @@ NO_CLASS = -1
 
 UNREADABLE_HINT = "repair the file, or leave such files out: data.params.on_unreadable: skip"
 
-_PER_IMAGE = ("domains", "clients", "parts", "groups", "texts", "unknown", "names", "contents", "stamps", "copies")
-_COMMON = ("classes", "objective", "recorded", "is_val_added", "is_pinned", "group_spellings")
+_PER_IMAGE = (
+    "domains", "clients", "parts", "groups", "texts", "unknown", "names", "contents", "stamps", "copies", "corrected",
+)  # fmt: skip
+_COMMON = (
+    "classes", "objective", "recorded", "is_val_added", "is_pinned", "group_spellings", "dropped",
+    "dropped_from_training", "has_uncounted_review",
+)  # fmt: skip
 
 
 @dataclass(frozen=True)
@@ -69,6 +74,9 @@ class Images:
     is_val_added: the data give a split, but Quorate chose its validation images.
     is_pinned: results on these images are stored or published, so they are divided as they were then: copies do not
     count, and groups only in the stratified split of each client.
+    corrected: whether a review has changed the labels of each image; empty if it has changed none.
+    dropped: how many images of the whole data set it has left out. dropped_from_training: those of them that a given
+    split keeps out of the test. has_uncounted_review: the labels come from a review whose changes are not on record.
     """
 
     paths: Sequence[Path]
@@ -95,6 +103,10 @@ class Images:
     findings: tuple[Finding, ...] = field(default=(), compare=False, repr=False)
     unknown: tuple[tuple[str, ...], ...] = ()
     recorded: tuple[str, ...] = ()
+    corrected: tuple[bool, ...] = ()
+    dropped: int = 0
+    dropped_from_training: int = 0
+    has_uncounted_review: bool = False
 
     def __len__(self) -> int:
         return len(self.paths)

@@ -24,7 +24,7 @@ from quorate.workers.data.image_copies import with_copies
 from quorate.workers.data.images import NO_DOMAIN, Images, Indices, Part
 from quorate.workers.data.owner_names import owner_names
 from quorate.workers.data.reading.corrections import Corrections
-from quorate.workers.data.reading.review_tables import unlisted_images
+from quorate.workers.data.reading.review_tables import unlisted_images, with_listed_review
 from quorate.workers.data.train_test_split import (
     Parts,
     all_for_testing,
@@ -74,6 +74,7 @@ class Owners:
     """All owners in one place (the pool, or a site), by name.
 
     skipped: files left out because they cannot be read. ignored, notes, objective, warnings: as in Images.
+    has_given_split: the data say what each image is for.
     """
 
     clients: dict[str, Owner]
@@ -84,6 +85,7 @@ class Owners:
     notes: tuple[str, ...] = ()
     objective: Objective = "single_label"
     warnings: tuple[str, ...] = ()
+    has_given_split: bool = False
 
     @cached_property
     def _owners_per_group(self) -> dict[str, int]:
@@ -153,7 +155,7 @@ def read_images(data: Data, cache: Path) -> Images:
     images: Images = load("quorate.workers.datasets", Choice(name=data.name, params=data.params)).images(cache)
     if not len(images):
         raise DataError(f"data set {data.name} is empty")
-    images = images.with_findings(*unlisted_images(data, images.paths))
+    images = with_listed_review(images, data).with_findings(*unlisted_images(data, images.paths))
     return Corrections(images, data, Path(data.corrections)).applied() if data.corrections else images
 
 
@@ -171,6 +173,7 @@ def owners_of(
     """
     hold_out = _held_out_domains(data.hold_out, images)
     images = _with_split_or_domains(images, hold_out)
+    has_given_split = bool(images.parts)
     if independent:
         images = with_independent_parts(with_contents(images), secret or seed)
     kept = np.flatnonzero([d not in hold_out for d in images.domains])
@@ -192,6 +195,7 @@ def owners_of(
         notes=images.notes,
         objective=images.objective,
         warnings=images.warnings,
+        has_given_split=has_given_split,
     )
     return _with_whole_units(owners, images, mine | held, seed) if _has_units(images, data) else owners
 

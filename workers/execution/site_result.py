@@ -9,6 +9,7 @@ from quorate.schemas.errors import BlobError, CodecError
 from quorate.schemas.messages import ClientResult, Split, Task
 from quorate.schemas.site_records import KeptEvaluation
 from quorate.workers.data.owners import Owner
+from quorate.workers.data.split_gaps import site_test
 from quorate.workers.execution.private_state import PrivateFiles
 from quorate.workers.execution.resources import Resources
 from quorate.workers.execution.site import shared_domains
@@ -23,6 +24,7 @@ def keep_result(task: Task, resources: Resources, results: Sequence[ClientResult
     if (site := resources.site) is None:
         return
     owners, model = resources.owners_in(task), task.inputs["model"]
+    setting = resources.read_setting(task.setting)
     kept = KeptEvaluation(
         run=task.run,
         site=site.name,
@@ -30,12 +32,13 @@ def keep_result(task: Task, resources: Resources, results: Sequence[ClientResult
         group=task.group,
         time=time.time(),
         code_version=__version__,
-        setting=resources.read_setting(task.setting),
+        setting=setting,
         model=model.blob.sha256,
         clients={name: split_of(owner) for name, owner in owners.clients.items()},
         held_out={name: split_of(owner) for name, owner in owners.held_out.items()},
         domains=shared_domains(owners, site.data),  # a model card shows them, and exports are passed on
         results=tuple(results),
+        test=site_test(owners, setting.experiment),
     )
     tensors = _named(MODEL, resources.model(model)) | _of_clients(task, results, PrivateFiles(site.data.private))
     KeptResults(site.data.private).write(kept, pack(tensors, {FACTS: kept.model_dump_json()}))

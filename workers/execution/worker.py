@@ -26,7 +26,6 @@ from quorate.schemas.messages import (
     BlobRef,
     ClientResult,
     ClientSlot,
-    Description,
     Manifest,
     Task,
     TaskFailure,
@@ -44,6 +43,7 @@ from quorate.workers.execution import training_device
 from quorate.workers.execution.blob_client import BlobClient, FutureUpload
 from quorate.workers.execution.cache_filler import CacheFiller, encode_before_joining, within_deadline
 from quorate.workers.execution.client_tasks import ClientTask
+from quorate.workers.execution.description import describe
 from quorate.workers.execution.failures import machine_fault, redact_urls, task_failure, version_mismatch
 from quorate.workers.execution.freed_memory import returning_freed_memory
 from quorate.workers.execution.heartbeat import StallDetector, beating, report
@@ -51,9 +51,9 @@ from quorate.workers.execution.merge_inputs import client_models
 from quorate.workers.execution.needed_features import needs_of
 from quorate.workers.execution.private_state import PrivateBlobs, PrivateFiles, PrivateStore
 from quorate.workers.execution.resources import Resources
-from quorate.workers.execution.site import Site, recorded_by_client, shared_domains
+from quorate.workers.execution.site import Site
 from quorate.workers.execution.site_capacity import check_capacity
-from quorate.workers.execution.site_result import keep_result, split_of
+from quorate.workers.execution.site_result import keep_result
 from quorate.workers.governance.black_box_queries import queries_announced_to
 from quorate.workers.governance.gate import Gate
 from quorate.workers.governance.withheld_scores import Message
@@ -304,22 +304,7 @@ class Worker:
             check_capacity(experiment, owners, self._resources)
         with self._encoding_in_time(task):
             encode_before_joining(task, owners, self._resources)
-        has_labels = experiment.objective == "multi_label" and _is_since(sender, 19)
-        description = Description(
-            site=self.site.name if self.site else None,
-            clients={name: split_of(owner) for name, owner in owners.clients.items()},
-            held_out={name: split_of(owner) for name, owner in owners.held_out.items()},
-            classes=owners.classes,
-            skipped=len(owners.skipped),
-            domains=shared_domains(owners, self.site.data if self.site else None),
-            fingerprint=self._resources.features(experiment.model.backbone).backbone.fingerprint,
-            split=record if _is_since(sender, 4) else None,
-            split_changes=changes,
-            stacks=not self.site and experiment.rounds.clients_per_task > 1 and _is_since(sender, 7),
-            flags=_is_since(sender, 9),
-            recorded=recorded_by_client(owners) if has_labels else None,
-            shares_lone_labels=bool(has_labels and self.site and self.site.data.policy.share_lone_labels),
-        )
+        description = describe(experiment, owners, record, changes, self._resources, sender=sender)
         uploaded, _ = self._blobs.upload(task.outputs["description"], canonical(self._allowed(description)))
         return TaskOutput(outputs={"description": uploaded})
 

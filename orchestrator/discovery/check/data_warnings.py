@@ -2,7 +2,7 @@
 
 import json
 import os
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from pathlib import Path
 
 from quorate.orchestrator.discovery.check.doubts import doubts_of
@@ -18,10 +18,10 @@ from quorate.workers.data.owners import Owner, Owners
 from quorate.workers.data.reading.cells import MAYBE_MISSING
 
 
-def data_warnings(images: Images, owners: Owners) -> list[str]:
-    """All warnings about a data set and its owners. Decodes only a few files."""
+def data_warnings(images: Images, owners: Owners, without: Collection[str] = ()) -> list[str]:
+    """All warnings about a data set and its owners, except those of some kinds. Decodes only a few files."""
     findings = [*data_findings(images, owners), *doubts_of(images, owners, Twins(images.paths)), *_masks(images)]
-    return [*images.warnings, *map(str, findings)]
+    return [*images.warnings, *(str(finding) for finding in findings if finding.kind not in without)]
 
 
 def data_findings(images: Images, owners: Owners) -> Iterator[Finding]:

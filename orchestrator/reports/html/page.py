@@ -38,7 +38,7 @@ HELD_OUT = 4
 _WARNINGS = 20
 NOTE_LENGTH = 120
 """The most characters of a note. Longer lists of names become a count."""
-_WORRIES = ("missing", "trust", "failures")
+_WORRIES = ("review", "missing", "untested", "trust", "failures")
 """The sections that stand right below the scores."""
 
 
@@ -51,9 +51,9 @@ def render(data: PageData, pictures: Sequence[Picture] = ()) -> str:
     """The page: the result first, and last, folded, how the rounds went. The same data give the same text."""
     report, experiment = data.timeline.report, data.started.get("experiment", {})
     room = _sections.Room(ROWS, is_wide=True)
-    labels = _sections.labels(data.ranking, room)
+    labels = _sections.labels(data.ranking, room, report.unlearned if report else ())
     sections = [s for s in _sections.sections(report, room) if s.key != labels.key] if report else []
-    background = [s for s in sections if s.key == "folds" or not (s.sentences or s.table)]
+    background = [s for s in sections if s.key in ("folds", "review-unknown") or not (s.sentences or s.table)]
     plots = {name: Markup(svg) for name, svg in charts(data).items()}  # safe: matplotlib escapes names
     return template("run.html").render(
         data=data,

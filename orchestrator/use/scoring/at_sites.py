@@ -68,6 +68,7 @@ def scores_of(report: Report, events: Sequence[Event]) -> EvaluationAtSites:
         classes=ClassIntervals(known, 0).of_classes(),
         without_scores=tuple(sorted(sites.keys() - {assigned(sites, owner) for owner in counts})),
         warnings=report.warnings,
+        review=report.review,
     )
 
 

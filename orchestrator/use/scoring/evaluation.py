@@ -10,6 +10,7 @@ import numpy as np
 from quorate.orchestrator.discovery.reading import Choices
 from quorate.orchestrator.formatting import counted, listed, path_text
 from quorate.orchestrator.reports.html.file import _write
+from quorate.orchestrator.reports.reviews import POOL
 from quorate.orchestrator.use.labelled.for_model import labelled_for
 from quorate.orchestrator.use.labelled.source import Labelled, model_names
 from quorate.orchestrator.use.open_model import Opened
@@ -22,8 +23,10 @@ from quorate.schemas._scored import Evaluation, Gain, Seen
 from quorate.schemas.adapter import AdapterFacts
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.objective import THRESHOLD, UNKNOWN
+from quorate.schemas.review import Review
 from quorate.workers.data._scoring_split import learned_from
 from quorate.workers.data.label_matrix import label_matrix
+from quorate.workers.data.split_gaps import review_counts
 from quorate.workers.inference._answer import Answer
 from quorate.workers.inference.classifier import Classifier, Unreadable
 
@@ -56,7 +59,14 @@ def evaluate(
         for model, classifier, answers in zip(models, classifiers, answered, strict=True)
     )
     found = _compared(first, others[0]) if others else first.evaluation
-    return found.model_copy(update={"options_of_run": str(added)})
+    return found.model_copy(update={"options_of_run": str(added), "review": _review(labelled)})
+
+
+def _review(labelled: Labelled) -> Review | None:
+    counts = review_counts([(labelled.images, np.arange(len(labelled.images)))], ignores_split=True)
+    if counts is None:
+        return Review(tested=0, changed=0, left_out=0, unknown=(POOL,))
+    return Review(**dict(counts)) if counts.changed or counts.left_out else None
 
 
 def write_page(evaluation: Evaluation, path: Path) -> None:

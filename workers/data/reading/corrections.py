@@ -4,6 +4,7 @@ import os
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
+from itertools import compress, count
 from pathlib import Path
 
 import numpy as np
@@ -45,6 +46,8 @@ class Corrections:
         self.places = _located(self.table.rows, self._keys, self._source.contents)
         self.changed: dict[int, Labels] = {}
         self.checked: set[int] = set()
+        self._adopted: set[int] = set()  # the source has taken over these corrections
+        self._hold_out = data.hold_out
         self._files = defaultdict[str, list[str]](list)
         names = self._present_names()
         for row in self.table.rows:
@@ -55,7 +58,7 @@ class Corrections:
 
     def applied(self) -> Images:
         """Return the corrected images in their order, with findings on what was done. Raises DataError."""
-        source = self._source
+        source = self._counted()
         if not self.changed:
             return source.with_findings(*self.findings())
         labels = [self.changed.get(place, own) for place, own in enumerate(self._labels)]
@@ -85,6 +88,20 @@ class Corrections:
             text = f"{name}: classes that the source lacks: {examples(list(map(repr, new)))}"
             yield Finding("correction adds class", text, "if that is a typo, correct it in the table")
 
+    def _counted(self) -> Images:
+        """Return the source with the marks of the review, which a report counts."""
+        source, marked = self._source, {*self.changed, *self._adopted}
+        if not marked:
+            return source
+        marked.update(compress(count(), source.corrected))
+        dropped = [] if source.texts else [place for place, labels in self.changed.items() if not labels]
+        return replace(
+            source,
+            corrected=tuple(place in marked for place in range(len(source))),
+            dropped=source.dropped + len(dropped),
+            dropped_from_training=_never_tested(source, dropped, self._hold_out),
+        )
+
     def _take(self, row: Row, place: int, names: Mapping[str, str]) -> None:
         """Let the row count, unless the source has changed the label since: the later decision wins."""
         now = self._labels[place]
@@ -92,6 +109,8 @@ class Corrections:
         before = _renamed(row.original.labels, names) if row.original else now
         if row.is_checked and now in (before, wanted):
             self.checked.add(place)
+        if before != wanted == now:
+            self._adopted.add(place)
         if wanted in (before, now):
             return
         kinds = ["correction outdated"]
@@ -122,6 +141,17 @@ class Corrections:
 def labels_of(images: Images) -> list[Labels]:
     """Return the sorted labels of each image."""
     return [tuple(sorted(own)) for own in images.texts] or [(images.classes[i],) for i in images.labels.tolist()]
+
+
+def _never_tested(images: Images, places: Sequence[int], hold_out: Sequence[str]) -> int:
+    """Count the images at these places that a given split keeps for training. Folds test an owner without a test."""
+    if not images.parts or any(matching_name(name, images.splits) for name in hold_out):
+        return 0
+    domains = ["" if domain in images.splits else domain for domain in images.domains]
+    owners = images.clients or domains
+    with_test = {owner for owner, part in zip(owners, images.parts, strict=True) if part == "test"}
+    with_training = (i for i in places if images.parts[i] != "test" and not matching_name(domains[i], hold_out))
+    return sum(owners[i] in with_test for i in with_training)
 
 
 def _still_unknown(unknown: Sequence[Labels], labels: Sequence[Labels]) -> tuple[Labels, ...]:

@@ -4,7 +4,7 @@ import os
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cache
 from pathlib import Path
 from typing import NamedTuple
@@ -18,6 +18,7 @@ from quorate.schemas.base import Frozen
 from quorate.schemas.errors import DataError
 from quorate.schemas.experiment import Data
 from quorate.workers.data.findings import Finding
+from quorate.workers.data.images import Images
 from quorate.workers.data.reading.cells import parse_cell, split_labels
 from quorate.workers.data.reading.table_paths import TablePaths
 from quorate.workers.pixels import folder_walk
@@ -129,6 +130,20 @@ def listing_of(data: Data) -> Path | None:
     """Return the table of a review that is the data set itself, as after `--apply` before release 0.18."""
     file = Path(str(data.params.get("file", "")))
     return file if review_columns(file) else None
+
+
+def with_listed_review(images: Images, data: Data) -> Images:
+    """Return the images with the changes of a review, if its table is the data set itself."""
+    if (table := listing_of(data)) is None:
+        return images
+    with suppress(DataError):  # the data set may read it with options of its own
+        rows = read_review(table, separator_for(images.classes, data)).rows
+        if any(row.original for row in rows):
+            changed = {row.key for row in rows if row.is_correction}
+            corrected = tuple(key in changed for key in file_keys(images.paths))
+            dropped = 0 if images.texts else sum(row.is_correction and not row.labels for row in rows)
+            return replace(images, corrected=corrected if any(corrected) else (), dropped=dropped)
+    return replace(images, has_uncounted_review=True)
 
 
 def unlisted_images(data: Data, paths: Sequence[Path]) -> Iterator[Finding]:

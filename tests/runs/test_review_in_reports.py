@@ -1,0 +1,162 @@
+"""A score says how many of its images a review has changed or left out, unless a site withholds that."""
+
+import csv
+import json
+from pathlib import Path
+
+import pytest
+import yaml
+
+import quorate
+from quorate.orchestrator.export import model_card
+from quorate.orchestrator.reports import _evaluation_text, short_report
+from quorate.orchestrator.reports.verdict import verdicts
+from quorate.schemas.experiment import Data
+from quorate.schemas.messages import Description
+from quorate.schemas.review import Review, ReviewCounts
+from quorate.workers.data.owners import read_owners
+from quorate.workers.data.split_gaps import review_counts
+from tests.support.card_data import DESCRIBED, event, told
+from tests.support.findings import LOGISTIC, write_table
+from tests.support.late_site import go
+from tests.support.patients import boats_and_fish, draw, experiment, said, write_csv
+from tests.support.site_federation import TOY, Federation, site_in
+from tests.support.toys import paint
+from tests.support.worker_bench import Bench
+
+REVIEWED = {"params": {"root": "images"}, "corrections": "fixed.csv"}
+
+
+@pytest.fixture(autouse=True)
+def _here(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+
+
+def counts_of(data):
+    owners = read_owners(Data.model_validate(data), seed=0, cache=Path("cache"))
+    tested = [(owner.images, owner.parts.tested) for owner in (owners.clients | owners.held_out).values()]
+    return review_counts(tested, ignores_split=False)
+
+
+def review_north(root):
+    """Leave out 2 of its 30 images, and exchange the labels of all 10 green and 10 blue ones."""
+    images = paint(root / "north" / "images", domains=("flat",)) / "flat"
+    rows = [(file, new) for old, new in (("green", "blue"), ("blue", "green")) for file in (images / old).iterdir()]
+    write_csv(root / "north" / "fixed.csv", "path,label", [*rows, *((images / f"amber/00{i}.png", "") for i in (0, 1))])
+
+
+@pytest.mark.slow
+def test_random_labels_without_those_that_a_review_doubts_do_not_pass_unnoticed():
+    boats_and_fish(each=6, colour=(128, 128, 128))
+    Path("mine.yaml").write_text(yaml.safe_dump(experiment()))
+    said("review", "mine.yaml", "--to", "looked")
+    with Path("looked.csv").open(encoding="utf-8-sig") as file:
+        doubted = [(row["path"], "") for row in csv.DictReader(file) if row["suggestion"]]
+    saved = write_csv("saved.csv", "path,label", doubted)
+    ending = said("review", "mine.yaml", "--to", "looked", "--apply", "--saved", saved)
+    counts = f"a review has left out {len(doubted)} images, beside {120 - len(doubted)} that are tested"
+    assert ", after a review." in ending and f"Watch out: - the accuracy may be too high: {counts}" in ending
+    assert counts in said("report", "mine") and counts in said("report", "mine", "--verbose")[:250]
+    said("report", "mine", "--html")
+    assert counts in Path("mine.html").read_text().partition('class="worries"')[2].partition("</section>")[0]
+    result = quorate.load("mine")
+    assert counts in result._repr_html_() and "after a review" in repr(result)
+    stored = json.loads(Path("runs/mine/report.json").read_text())["review"]
+    assert stored == {"tested": 120 - len(doubted), "changed": 0, "left_out": len(doubted)}
+    assert counts in said("evaluate", "mine", "mine.yaml", "--plugin", TOY).partition("Result:")[2]
+    said("evaluate", "mine", "mine.yaml", "--plugin", TOY, "--html", "scored.html")
+    assert counts in Path("scored.html").read_text()
+    as_table = {"name": "csv", "params": {"file": "looked.csv"}}
+    assert counts_of(as_table).left_out == len(doubted)
+    Path("looked.csv.source").unlink()
+    assert counts_of(as_table) is None
+
+
+@pytest.mark.slow
+def test_the_counts_hold_after_start_from_and_when_a_run_goes_on():
+    files = boats_and_fish()
+    assert quorate.run(experiment(), name="first", verbose=False).details.review is None
+    table = write_csv("fixed.csv", "path,label", [(files[0], "fish"), (files[1], "fish"), (files[-1], "")])
+    later, expected = experiment(corrections=table, start_from="first"), Review(tested=59, changed=2, left_out=1)
+    assert quorate.run(later, name="later", verbose=False).details.review == expected
+    write_csv(table, "path,label", [(files[0], "fish")])  # the run goes on with the labels that it began with
+    Path("later.yaml").write_text(yaml.safe_dump(later))
+    ending = said("run", "later.yaml", "--name", "later", "--set", "rounds.versions=4")
+    assert quorate.load("later").version == 4
+    assert "changed the labels of 2 of 59 tested images, and left out 1 more" in ending
+
+
+@pytest.mark.slow
+def test_with_several_labels_an_emptied_row_is_a_change():
+    truth = write_table("data", count=40)
+    rows = [(f"data/0-{number}.png", "") for number, has in enumerate(truth) if has.any()][:3]
+    data = {"name": "csv", "params": {"file": "data/labels.csv", "label_columns": ["boat", "fish", "star"]}}
+    data["corrections"] = write_csv("fixed.csv", "path,labels", rows)
+    report = quorate.run(LOGISTIC | {"name": "r", "data": data, "rounds": {"versions": 2}}, verbose=False).details
+    assert short_report.worries(report)[0] == (
+        "the AUC may be too high: a review has changed the labels of 3 of 40 tested images"
+    )
+
+
+def test_images_that_a_given_split_keeps_for_training_do_not_count():
+    folders = [f"data/{part}/{name}" for part in ("train", "test") for name in ("boat", "fish")]
+    train, _, test, _ = (draw(folder, patient, 6) for patient, folder in enumerate(folders))
+    rows = [(train[0], ""), (train[1], ""), (train[2], "fish"), (test[0], ""), (test[1], "fish")]
+    data = {"params": {"root": "data"}, "corrections": write_csv("fixed.csv", "path,label", rows)}
+    assert counts_of(data) == ReviewCounts(tested=11, changed=1, left_out=1)
+    assert counts_of(data | {"hold_out": ["test"]}).left_out == 3  # the folder `train` is then split anew
+
+
+def test_a_site_sends_its_counts_and_has_them_in_its_own_report(tmp_path, monkeypatch):
+    review_north(tmp_path)
+    report = Federation(tmp_path, data=REVIEWED).run().report
+    assert report.review == Review(tested=6 + 6, changed=4, left_out=2)  # each site tests two images of each class
+    monkeypatch.chdir(tmp_path / "north")
+    own = "a review has changed the labels of 4 of 6 tested images, and left out 2 more"
+    assert own in said("runs") and own in "".join(quorate.load("r", plugins=[TOY]).verdicts)
+
+
+def test_a_site_that_joins_late_is_counted(tmp_path):
+    assert go(tmp_path, paint(tmp_path / "images")).report.review is None  # both have said that there was none
+
+
+@pytest.mark.parametrize(
+    "keys",
+    [{"policy": {"min_count": 2}}, {"policy": {"per_class": False}}, {"privacy": {"epsilon": 8}}, {"sender": "0.20.0"}],
+    ids=str,
+)
+def test_a_description_that_withholds_the_counts_does_not_show_whether_there_are_any(tmp_path, keys):
+    review_north(tmp_path)
+    for name, data in (("with", REVIEWED), ("without", {"params": {"root": "images"}})):
+        site = site_in(tmp_path / "north", data=data, policy=keys.get("policy", {}))
+        bench = Bench(tmp_path, name, site=site, privacy=keys.get("privacy"))
+        bench.worker.handle(bench.office.task("describe", "d").model_dump_json(), keys.get("sender"))
+        (sent,) = (record.content for record in bench.worker._gate.sent if record.what == "description")
+        assert Description.model_validate(sent).clients and not {"review", "gaps"} & sent.keys()
+
+
+def test_a_report_names_the_site_that_has_not_said_whether_it_had_a_review(tmp_path):
+    review_north(tmp_path)
+    report = Federation(tmp_path, data=REVIEWED, policy={"per_class": False}).run().report
+    assert report.review == Review(tested=6, changed=0, left_out=0, unknown=("north",))
+    assert "it is unknown whether a review has shaped the test at north" in next(verdicts(report))
+    assert "review" not in "".join(short_report.lines(report, [], 80))
+
+
+def test_the_card_has_the_counts_right_after_the_scores():
+    review = {"tested": 8, "changed": 1, "left_out": 5}
+    described = event("described", **DESCRIBED.facts, tests={"": {"classes": [], "review": review}})
+    card = model_card.write(told(described, event("evaluated", "a", 1, accuracy=1.0, examples=4)))
+    scores, after, *_ = card.partition("## Accuracy")[2].split("\n## ")
+    assert "after a review" in scores and "changed the labels of 1 of 8 tested images, and left out 5 more" in after
+
+
+def test_the_card_of_an_earlier_release_says_that_its_review_was_not_counted():
+    started = event("started", experiment={"data": {"corrections": "fixed.csv"}})
+    card = model_card.write(told(started, DESCRIBED, event("evaluated", "a", 1, accuracy=1.0, examples=4)))
+    assert "it is not on record how many tested images a review has changed" in card
+
+
+def test_counts_of_some_sites_name_the_others():
+    review = Review(tested=9, changed=1, left_out=0, unknown=("south",))
+    assert "1 of 9 tested images (not counting south)" in _evaluation_text._after_review(review)

@@ -1,0 +1,37 @@
+"""What a worker tells a run about its data, as far as the release of that run's loop understands it."""
+
+from quorate.schemas.experiment import Experiment
+from quorate.schemas.messages import Description, _is_since
+from quorate.schemas.splits import SplitChanges, SplitRecord
+from quorate.workers.data.owners import Owners
+from quorate.workers.data.split_gaps import site_test
+from quorate.workers.execution.resources import Resources
+from quorate.workers.execution.site import recorded_by_client, shared_domains
+from quorate.workers.execution.site_result import split_of
+
+
+def describe(
+    experiment: Experiment, owners: Owners, record: SplitRecord | None, changes: SplitChanges | None,
+    resources: Resources, *, sender: str | None,
+) -> Description:  # fmt: skip
+    """Return the whole description, which a site's gate then reduces. sender: the version of the loop."""
+    site = resources.site
+    has_labels = experiment.objective == "multi_label" and _is_since(sender, 19)
+    test = site_test(owners, experiment) if _is_since(sender, 21) else None
+    return Description(
+        site=site.name if site else None,
+        clients={name: split_of(owner) for name, owner in owners.clients.items()},
+        held_out={name: split_of(owner) for name, owner in owners.held_out.items()},
+        classes=owners.classes,
+        skipped=len(owners.skipped),
+        domains=shared_domains(owners, site.data if site else None),
+        fingerprint=resources.features(experiment.model.backbone).backbone.fingerprint,
+        split=record if _is_since(sender, 4) else None,
+        split_changes=changes,
+        stacks=not site and experiment.rounds.clients_per_task > 1 and _is_since(sender, 7),
+        flags=_is_since(sender, 9),
+        recorded=recorded_by_client(owners) if has_labels else None,
+        shares_lone_labels=bool(has_labels and site and site.data.policy.share_lone_labels),
+        review=test.review if test else None,
+        gaps=test.gaps if test else None,
+    )
