@@ -15,6 +15,10 @@ if TYPE_CHECKING:
 UNREPORTED = "no owner has reported it for this version"
 EARLIER_RELEASE = "the workers were of an earlier release"
 SCORES_KEPT = "with this privacy, the sites keep their scores"
+OTHER_CLASSES = (
+    "no owner has scored both models on a class that both know (that needs test images of such a class, and at a "
+    "site Quorate 0.21 and scores per class)"
+)
 NO_TIME = "the owners had no time for it; raise rounds.deadline_s"
 FEW_OWN_MODELS = "fewer than two owners have sent their own model in time (sites need share_own_model: true)"
 
@@ -69,8 +73,9 @@ class Answers:
         """As `earlier`, with the classes."""
         if (earlier := self.earlier()) is None:
             return None
+        facts = dict(earlier) | dict(self.evaluations.class_changes)
         if self.evaluations.start_differs:
-            return Change(**dict(earlier))
+            return Change(**facts)
         names, z = self.evaluations.classes, self._z_of_details
         sharing = max(self._sharing.values(), default=1)
         classes = {
@@ -78,7 +83,7 @@ class Answers:
             for c, parts in sorted(self._classes.items())
         }
         untested = tuple(name for name in names if name not in classes) if classes else ()
-        return Change(**dict(earlier), classes=classes, untested=untested)
+        return Change(**facts, classes=classes, untested=untested)
 
     def why_not_compared(self) -> str:
         """Why none of the three questions was asked; empty if one was, or if the experiment is unknown."""
@@ -110,6 +115,8 @@ class Answers:
         reasons[EARLIER_RELEASE] = self.baselines and not is_new
         if self.by_auc and asked != "earlier" and (reason := self.why_not_compared()):
             return reason
+        if asked == "earlier":
+            reasons[OTHER_CLASSES] = self.evaluations.class_changes.has_other_classes and self._reported("accuracy")
         if asked == "equal_classes":
             reasons["evaluate.per_class is false"] = not self.spec.get("per_class", True)
             reasons["the sites' policies withhold scores per class"] = self._reported("balanced_withheld")

@@ -9,6 +9,7 @@ from pydantic import Field
 
 from quorate.schemas._paired import Difference
 from quorate.schemas.base import Frozen, Label, Name
+from quorate.schemas.class_changes import ClassChanges
 from quorate.schemas.class_scores import Share
 
 Z = 1.96
@@ -70,8 +71,8 @@ class Question(Frozen):
     not_asked: str = Field(default="", exclude_if=operator.not_, description="why there is no answer")
 
 
-class Change(Question):
-    """The result of a run with `start_from` against its version 0."""
+class Change(ClassChanges, Question):
+    """The result of a run with `start_from` against the earlier model, on the classes that both know."""
 
     classes: dict[Label, Difference] = Field({}, description="recall on the test images of all owners together")
     untested: tuple[Label, ...] = Field((), description="classes without a test image")

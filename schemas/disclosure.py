@@ -181,6 +181,13 @@ DISCLOSURES = (
         is_allowed=DOUBT.is_allowed,
     ),
     Disclosure(
+        "the new names of renamed, merged or split classes",
+        {"SplitChanges": "relabelled"},
+        when="with `start_from`, and never with `privacy`, a `min_count` or `per_class: false`",
+        is_sent=lambda experiment: experiment.get("start_from") and not experiment.get("privacy"),
+        is_allowed=lambda policy: policy.allows_all_counts,
+    ),
+    Disclosure(
         "updates, which the method computes from the images and their labels",
         {"ClientResult": "update payload_bytes", "BlobRef": "key sha256 size"},
     ),
@@ -271,7 +278,7 @@ DISCLOSURES = (
 
 POOL_ONLY = {
     "Description": "split stacks",
-    "SplitRecord": "keys is_complete keeps_groups had_folds folds",
+    "SplitRecord": "keys is_complete keeps_groups had_folds folds labels",
     "SplitChanges": "copied grouped",
 }
 """Fields that only a simulation fills."""

@@ -6,6 +6,7 @@ from typing import Any, TypeVar
 
 from quorate.schemas._questions import Answers
 from quorate.schemas.benefit import Benefit
+from quorate.schemas.class_changes import ClassChanges
 from quorate.schemas.class_scores import (
     Cell,
     ClassScores,
@@ -57,7 +58,8 @@ class Evaluations:
     keeps_scores: the run is on sites, and its privacy keeps all scores there.
     sites: all that were asked to take part; none in a site's own copy, which knows nothing of the others.
     start_differs: why version 0 is not the model that the run of `start_from` has reported; empty if it is.
-    earlier_thresholds: those of that model, by label. tests: as in the event `described`.
+    tests: as in the event `described`.
+    earlier_thresholds: those of that model, by label. class_changes: what has become of its classes.
     """
 
     def __init__(self, events: Iterable[Event] = ()) -> None:
@@ -82,6 +84,7 @@ class Evaluations:
         self.start_differs = ""
         self.earlier_thresholds: dict[str, float] = {}
         self.tests: dict[str, SiteTest] = {}
+        self.class_changes = ClassChanges()
         self.last_complete = -1
         for event in events:
             self.add(event)
@@ -98,6 +101,7 @@ class Evaluations:
             self.sites.update(facts.get("sites", ()))
         if event.event == "continued":
             self.start_differs = facts.get("differs", "")
+            self.class_changes = ClassChanges.model_validate(facts.get("class_changes", {}))
             self.earlier_thresholds = {reading(name): p for name, p in facts.get("thresholds", {}).items()}
         if event.event in ("described", "joined"):
             self.clients |= facts["clients"]

@@ -11,6 +11,7 @@ from pydantic import ValidationError
 
 from quorate.schemas._lineage import Ancestor
 from quorate.schemas.base import Frozen
+from quorate.schemas.class_changes import ClassChanges
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.messages import ALL
 from quorate.schemas.privacy import PrivacySpent
@@ -111,6 +112,7 @@ class ContinuedEvent(Facts):
     version: int = 0
     sha256: str = ""
     ancestors: tuple[Ancestor, ...] = ()
+    class_changes: ClassChanges = ClassChanges()
 
 
 class ExtendedEvent(Facts):

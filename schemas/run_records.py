@@ -191,6 +191,7 @@ class Commit(Frozen):
     revealed: how often a client was in a sum that was unmasked but never committed; it costs privacy budget too.
     refused: why sites do not take part, whether they have refused or the run has.
     own_models: by client, the models that sites have sent for the other sites to score.
+    earlier_models: in version 0, by group, the model of `start_from` if its classes differ (see EARLIER_MODEL).
     offline: sites that show no sign of life. failures: by client, its tasks in a row without an update that counts.
     changes: by client, how much the version with its last update has changed the model (see `Method.model_change`).
     since: only in the store: the version of the complete commit that this one is a difference from; null if it is
@@ -225,6 +226,7 @@ class Commit(Frozen):
     revealed: dict[Name, int] = Field(default={}, exclude_if=lambda revealed: not revealed)
     refused: dict[Name, str] = Field(default={}, exclude_if=operator.not_)
     own_models: dict[Name, BlobRef] = Field(default={}, exclude_if=operator.not_)
+    earlier_models: dict[str, BlobRef] = Field(default={}, exclude_if=operator.not_)
     offline: tuple[Name, ...] = Field(default=(), exclude_if=operator.not_)
     failures: dict[Name, int] = Field(default={}, exclude_if=operator.not_)
     changes: dict[Name, float] = Field(default={}, exclude_if=operator.not_)

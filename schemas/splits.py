@@ -7,7 +7,7 @@ from typing import Annotated, Literal
 
 from pydantic import Field, StringConstraints
 
-from quorate.schemas.base import Frozen, Name
+from quorate.schemas.base import Frozen, Label, Name
 
 Use = Literal["train", "val", "test", "free"]
 """The part of an image. `free`: it is held out or belongs to no client, so a later run may put it into any part."""
@@ -19,6 +19,9 @@ KEY_LENGTH = 8
 Keys = Annotated[str, StringConstraints(pattern=rf"^([A-Za-z0-9+/]{{{KEY_LENGTH}}})*$")]
 """Short hashes in base64, one after the other."""
 
+Relabelled = dict[Label, tuple[Label, ...]]
+"""For classes of an earlier run, all names that their remaining images have now."""
+
 
 class SplitRecord(Frozen):
     """The parts of the images of a run, and of the runs that it started from.
@@ -27,6 +30,7 @@ class SplitRecord(Frozen):
     keeps_groups: the images have groups, and the partition kept each with one client.
     had_folds: this run or an earlier one has cross-validated, so far more than 60 % of the images are for training.
     folds: if the run cross-validates, the hashes of the contents, names and groups of the training images in each fold.
+    labels: by class, the hashes of its images' contents. Records before release 0.21 have none.
     """
 
     keys: dict[Use, Keys] = Field(repr=False)
@@ -34,18 +38,24 @@ class SplitRecord(Frozen):
     keeps_groups: bool = Field(default=False, exclude_if=lambda keeps: not keeps)
     had_folds: bool = Field(default=False, exclude_if=lambda had_folds: not had_folds)
     folds: tuple[Keys, ...] = Field(default=(), repr=False, exclude_if=lambda folds: not folds)
+    labels: dict[str, Keys] = Field(default={}, repr=False, exclude_if=lambda labels: not labels)
+
+    def without_labels(self) -> "SplitRecord":
+        """Only the split."""
+        return self.model_copy(update={"labels": {}})
 
 
 class EarlierRun(Frozen):
     """The run that another one starts from. split: its record, if it was a simulation and the record was found.
 
-    has_folds: both runs cross-validate.
+    has_folds: both runs cross-validate. classes: those of its model, in a simulation whose record lacks them.
     """
 
     run: Name
     seed: int = Field(ge=0)
     split: SplitRecord | None = None
     has_folds: bool = Field(default=False, exclude_if=lambda has_folds: not has_folds)
+    classes: tuple[str, ...] = Field(default=(), exclude_if=lambda classes: not classes)
 
 
 class SplitChanges(Frozen):
@@ -54,6 +64,7 @@ class SplitChanges(Frozen):
     new: images that no earlier run had. not_tested: images that the data set aside for testing, but that a model
     learns or has learned from. is_complete: as in SplitRecord.
     copied, grouped: test images with a copy, or with an image of their group, in training. Only the pool tells them.
+    relabelled: the classes that were renamed, merged or split; None if that is unknown or withheld.
     """
 
     new: int = Field(ge=0, le=2**53)
@@ -61,3 +72,4 @@ class SplitChanges(Frozen):
     is_complete: bool
     copied: int = Field(default=0, ge=0, le=2**53, exclude_if=lambda count: not count)
     grouped: int = Field(default=0, ge=0, le=2**53, exclude_if=lambda count: not count)
+    relabelled: Relabelled | None = Field(default=None, exclude_if=lambda relabelled: relabelled is None)

@@ -9,12 +9,13 @@ from pathlib import Path
 from quorate.infra.settings import Settings
 from quorate.orchestrator.api import untested_warnings
 from quorate.orchestrator.api._site_weights import check_copies
+from quorate.orchestrator.api.earlier_run_check import after_earlier_run
 from quorate.orchestrator.api.encoding_time import encoding_time
 from quorate.orchestrator.api.findings import Findings
 from quorate.orchestrator.discovery.check.data_warnings import data_warnings
 from quorate.orchestrator.discovery.check.image_shapes import describe_shapes
 from quorate.orchestrator.discovery.check.leak_checks import leak_warnings
-from quorate.orchestrator.experiment import _earlier_classes, capacity, preflight, starting_model
+from quorate.orchestrator.experiment import capacity, preflight, starting_model
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.experiment.privacy_rules import privacy_warnings
 from quorate.orchestrator.formatting import counted, listed, path_text
@@ -25,15 +26,12 @@ from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.experiment import Experiment, SiteData
 from quorate.schemas.objective import FEWEST_CLASSES, IN_WORDS
 from quorate.schemas.privacy import unit_word
-from quorate.schemas.splits import EarlierRun
 from quorate.workers.class_texts import name_warnings
 from quorate.workers.data._statistics import image_features
 from quorate.workers.data.features import Features
-from quorate.workers.data.image_contents import with_contents
 from quorate.workers.data.image_copies import with_copies
 from quorate.workers.data.images import UNREADABLE_HINT, Images
 from quorate.workers.data.owners import Owner, Owners, owners_of, read_images
-from quorate.workers.data.run_split import Splitter
 from quorate.workers.execution.site import shared_domains
 from quorate.workers.execution.site_result import split_of
 from quorate.workers.governance import _announcement, _exposure, refusals
@@ -59,10 +57,10 @@ def check_experiment(plan: Plan, environment: Settings, findings: Findings) -> N
             images, owners = preflight.read_data(experiment, environment)
             findings.warnings += data_warnings(images, owners.for_display(experiment.data), untested_warnings.REPLACED)
             if earlier := starting_model.earlier_run(experiment):
-                owners = _owners_after(earlier, Splitter.of(experiment, experiment.data), images, findings)
-                facts = starting_model.read(str(experiment.start_from)).facts
-                findings.warnings += _earlier_classes.warnings(facts, experiment, plan.method, owners.classes)
-            classes, paths = starting_model.classes_of(experiment, owners.classes), images.paths
+                owners, classes = after_earlier_run(plan, earlier, images, findings)
+            else:
+                classes = starting_model.classes_of(experiment, owners.classes)
+            paths = images.paths
             shown = owners.for_display(experiment.data)
             findings.warnings += untested_warnings.of_experiment(experiment, shown)
             _check_images(shown, findings, status, decoded=experiment.data.params.get("on_unreadable") == "skip")
@@ -156,14 +154,6 @@ def _what_leaves(site: SiteData, owners: Owners) -> Iterator[str]:
     yield "what leaves this site in a run:"
     yield from (f"- {item}" for item in _exposure.may_leave(site))
     yield from (f"- the images themselves, to {url} (if the experiment names it)" for url in site.endpoints)
-
-
-def _owners_after(earlier: EarlierRun, splitter: Splitter, images: Images, findings: Findings) -> Owners:
-    """The owners with the split that they have in a run that starts from an earlier one."""
-    images = with_contents(images)
-    record, changes = splitter.decide(images, [earlier.split or splitter.as_in(earlier).guess(images)])
-    findings.warnings += starting_model.split_warnings(changes)
-    return splitter.owners(images, record)
 
 
 def _check_images(owners: Owners, findings: Findings, status: Status, *, decoded: bool) -> None:

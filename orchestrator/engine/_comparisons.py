@@ -4,21 +4,21 @@ An owner's own model does not depend on the run. So a site that allows it sends 
 evaluations bring it to the other sites. That takes no further task. The pool has all its clients' models at hand.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from random import Random
 
 from quorate.orchestrator.engine.run_state import RunState
 from quorate.orchestrator.storage import keys, personal_models
 from quorate.schemas.base import derive
+from quorate.schemas.class_changes import EARLIER_MODEL
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.messages import _EARLIER, _MOST_VISITING, _OWN_MODEL, ALL, BlobRef, ClientResult
-from quorate.schemas.run_records import OpenTask
+from quorate.schemas.run_records import Commit, OpenTask
 
 
-def with_models(task: OpenTask, state: RunState, experiment: Experiment, first: Mapping[str, BlobRef]) -> OpenTask:
-    """The task with the models to compare with. first: those of version 0 by group, if the run starts from another."""
-    earlier = first.get(task.group) or first.get(ALL)
-    inputs = {_EARLIER: earlier} if earlier else {}
+def with_models(task: OpenTask, state: RunState, experiment: Experiment, first: Commit | None) -> OpenTask:
+    """The task with the models to compare with. first: version 0, if the run starts from another."""
+    inputs = _earlier_model(first, task.group) if first else {}
     lenders: list[str] = []
     is_compared = experiment.evaluate.alone or experiment.evaluate.personal
     if task.site and is_compared and not experiment.is_protected:
@@ -37,6 +37,12 @@ def unusable_own_model(result: ClientResult, task: OpenTask, run: str) -> str:
     if model and not (result.client in task.lenders and keys.is_upload(model, run, _OWN_MODEL, task, result.client)):
         return "the own model is not under a key that was granted"
     return "the own model is too large" if model and model.size > personal_models.LARGEST else ""
+
+
+def _earlier_model(first: Commit, group: str) -> dict[str, BlobRef]:
+    name, models = (EARLIER_MODEL, first.earlier_models) if first.earlier_models else (_EARLIER, first.models[0])
+    model = models.get(group) or models.get(ALL)
+    return {name: model} if model else {}
 
 
 def _sample(clients: Sequence[str], seed: int) -> list[str]:

@@ -86,7 +86,7 @@ class Scheduler:
             # The version may have been evaluated already, but without what only the last evaluation measures.
             tasks = tuple(task.model_copy(update={"task_id": f"{task.task_id}.last"}) for task in tasks)
         if is_due:
-            first = self._first_models if version else {}
+            first = self._first_commit if version else None
             tasks = tuple(with_models(task, self.state, self.plan.experiment, first) for task in tasks)
         else:
             tasks = tuple(task.model_copy(update={"clients": (), "private": {}}) for task in tasks)
@@ -95,12 +95,12 @@ class Scheduler:
             self.decisions.ask(new)
 
     @cached_property
-    def _first_models(self) -> dict[str, BlobRef]:
-        """Version 0 by group, if it is the result of an earlier run. The store keeps it for good. Raises BlobError."""
+    def _first_commit(self) -> Commit | None:
+        """Version 0, if it is the result of an earlier run. The store keeps it for good. Raises BlobError."""
         if not self.plan.experiment.start_from:
-            return {}
+            return None
         commits = self.decisions.versions.commits
-        return Commits(commits.run, commits.blobs).read(keys.version(commits.run, 0)).models[0]
+        return Commits(commits.run, commits.blobs).read(keys.version(commits.run, 0))
 
     def failed(self, group: str) -> QuorumError:
         """The error for a round with too few updates: what was needed, who was asked, and what became of it."""

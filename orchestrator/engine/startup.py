@@ -12,6 +12,7 @@ import torch
 
 from quorate.infra.clock import VirtualClock
 from quorate.infra.runtime import Runtime
+from quorate.orchestrator.engine.continuation import Continuation
 from quorate.orchestrator.engine.encoding import encode_images, encodes_first
 from quorate.orchestrator.engine.events import _first_warnings, described_facts
 from quorate.orchestrator.engine.first_estimate import checked_estimate
@@ -23,12 +24,12 @@ from quorate.orchestrator.engine.registration import (
     read_description,
 )
 from quorate.orchestrator.engine.startup_tasks import StartupTasks
-from quorate.orchestrator.experiment import _earlier_classes, fold_rules, label_rules, starting_model
+from quorate.orchestrator.experiment import fold_rules, label_rules, starting_model
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.experiment.preflight import needs_all_sites
 from quorate.orchestrator.experiment.privacy_rules import privacy_warnings
+from quorate.orchestrator.experiment.renamed_classes import Renames
 from quorate.orchestrator.simulation.simulator import Simulator
-from quorate.orchestrator.storage import _lineage
 from quorate.orchestrator.storage.commits import Commits
 from quorate.orchestrator.storage.journal import Journal
 from quorate.orchestrator.storage.lease import Lease
@@ -83,8 +84,7 @@ class Startup:
         for reason in (*label_rules.warnings(setting), *_first_warnings(self.plan, descriptions)):
             self.journal.record("warned", self.clock.now(), 0, reason=reason)
         ref = self.commits.put_setting(canonical(setting))
-        state = self.start_from(self.init(ref, descriptions), setting)
-        state = self._with_earlier_classes(state, setting, descriptions)
+        state, earlier_models = self._continued(self.init(ref, descriptions), setting, descriptions)
         self._check_size(state, descriptions)
         if encodes_first(self.plan) and not self.virtual:
             self._encode(ref, descriptions)
@@ -96,7 +96,7 @@ class Startup:
             descriptions=descriptions, open=self.missing, models={0: models}, assignment=dict(state.assignment),
             cursor=self.tasks.cursor, selector=self.plan.selector.dump(), refused=self.tasks.refused,
             server=self.commits.put_model(0, state.server) if state.server else None,
-            journal=self.commits.put_journal(0, self.journal.events), offline=offline,
+            journal=self.commits.put_journal(0, self.journal.events), offline=offline, earlier_models=earlier_models,
         )  # fmt: skip
         try:
             return self.commits.write(commit)
@@ -237,10 +237,11 @@ class Startup:
         experiment = self.plan.experiment
         least = FEWEST_CLASSES[experiment.objective]
         with self._failing_the_run():
-            classes = starting_model.classes_of(experiment, classes_of(descriptions)) if least else ()
+            known = starting_model.read(experiment.start_from).facts.classes if experiment.start_from else ()
+            renamed = Renames.of(experiment, known, descriptions).clear
+            classes = starting_model.classes_of(experiment, classes_of(descriptions), renamed) if least else ()
             left_out = label_rules.left_out(experiment, descriptions, classes)
-            earlier_classes = starting_model.read(experiment.start_from).facts.classes if experiment.start_from else ()
-        classes = tuple(name for name in classes if name not in unknown_names(left_out, earlier_classes))
+        classes = tuple(name for name in classes if name not in unknown_names(left_out, [*known, *renamed.values()]))
         if len(classes) < least:
             raise RunFailed(f"run {self.run}: the sites have {len(classes)} class, at least {least} are needed")
         split, earlier = (None, self._earlier) if experiment.sites else (descriptions[0].split, None)
@@ -307,41 +308,17 @@ class Startup:
         has_captions, has_public = self.plan.experiment.objective == "captions", self.plan.method.traits.needs_public
         encode_images(descriptions, ask, self.clock, has_captions=has_captions, has_public=has_public)
 
-    def start_from(self, state: State, agreed: Setting) -> State:
-        """Version 0, with the model of an earlier run if the experiment names one. Raises RunFailed if it is unfit."""
-        path = agreed.experiment.start_from
-        if path is None:
-            return state
+    def _continued(
+        self, state: State, agreed: Setting, descriptions: tuple[Description, ...]
+    ) -> tuple[State, dict[str, BlobRef]]:
+        """Version 0 with the model of `start_from`, and `Commit.earlier_models`. Raises RunFailed if it is unfit."""
+        if agreed.experiment.start_from is None:
+            return state, {}
+        continuation = Continuation(state, agreed, self.plan.method, descriptions, self.commits)
         with self._failing_the_run():
-            adapter = starting_model.read(path)
-            state = starting_model.with_model(state, adapter, agreed, self.plan.method)
-        facts = adapter.facts.model_dump(mode="json", include={"run", "version", "sha256"})
-        experiment, method = agreed.experiment, self.plan.method
-        if differs := starting_model._why_another_model(state, adapter, experiment, method):
-            facts["differs"] = differs
-        if adapter.facts.thresholds and experiment.objective == "multi_label":
-            facts["thresholds"] = dict(zip(adapter.facts.classes, adapter.facts.thresholds, strict=True))
-        self.journal.record("continued", self.clock.now(), 0, **facts, ancestors=_lineage.recorded(path, adapter.facts))
-        for reason in (
-            *starting_model.warnings(adapter, experiment.seed, method, experiment.model.prompts),
-            *starting_model._lost_inner_blocks(adapter, experiment, method),
-            *starting_model._lost_folds(adapter, experiment),
-        ):
-            self.journal.record("warned", self.clock.now(), 0, reason=reason)
-        return state
-
-    def _with_earlier_classes(self, state: State, agreed: Setting, descriptions: tuple[Description, ...]) -> State:
-        """Version 0 with what keeps the classes of `start_from`. Warns of those that the data lack."""
-        experiment, method = agreed.experiment, self.plan.method
-        if experiment.start_from is None:
-            return state
-        with self._failing_the_run():
-            facts = starting_model.read(experiment.start_from).facts
-        earlier = _earlier_classes.stored_state(facts, experiment, method, self.runtime.blobs)
-        found = classes_of(descriptions)
-        for reason in _earlier_classes.warnings(facts, experiment, method, found, lacks_sums=earlier is None):
-            self.journal.record("warned", self.clock.now(), 0, reason=reason)
-        return replace(state, server=_earlier_classes.server_tensors(facts, agreed.classes or (), method, earlier))
+            state = continuation.state()
+            continuation.record(self.journal, self.clock)
+            return state, continuation.put_earlier_models()
 
     @property
     def _earlier(self) -> EarlierRun | None:

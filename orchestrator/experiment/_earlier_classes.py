@@ -3,17 +3,17 @@
 A method may keep them with the help of the sums that the earlier run has left in the store. Adapters hold no such sums.
 """
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from typing import Protocol, runtime_checkable
 
 from quorate.infra.blobs import BlobStore
+from quorate.orchestrator.experiment.renamed_classes import Renames
 from quorate.orchestrator.storage import keys
 from quorate.orchestrator.storage.commits import Commits
 from quorate.schemas.adapter import AdapterFacts
 from quorate.schemas.errors import BlobCorrupt, BlobMissing
 from quorate.schemas.experiment import Experiment
-from quorate.schemas.names import reading, unknown_names
 from quorate.workers.inference.adapter_file import flatten_groups
 from quorate.workers.linear.model_tensors import ModelTensors
 from quorate.workers.method import Method, State
@@ -27,7 +27,7 @@ MOST_NAMED = 5
 class KeepsClasses(Protocol):
     """A method that keeps the classes of an earlier model without their images."""
 
-    def memory_of(self, earlier: State | None, places: Sequence[int], classes: int) -> Tensors:
+    def memory_of(self, earlier: State | None, places: Sequence[int | None], classes: int) -> Tensors:
         """The server's tensors at version 0. places: of the earlier classes among those of the run."""
 
 
@@ -53,25 +53,19 @@ def _has_made(commits: Commits, facts: AdapterFacts) -> bool:
     return facts.sha256 in (fingerprint(tensors), fingerprint(ModelTensors(tensors).on_embedding()))
 
 
-def server_tensors(facts: AdapterFacts, classes: Sequence[str], method: Method, earlier: State | None) -> Tensors:
-    """What the server begins with. classes: those of the new run, which has all earlier ones."""
-    if not isinstance(method, KeepsClasses):
-        return {}
-    index = {reading(name): place for place, name in enumerate(classes)}
-    return method.memory_of(earlier, [index[reading(name)] for name in facts.classes], len(classes))
+def server_tensors(places: Sequence[int | None], classes: int, method: Method, earlier: State | None) -> Tensors:
+    """What the server begins with. places: of the earlier classes among those of the new run."""
+    return method.memory_of(earlier, places, classes) if isinstance(method, KeepsClasses) else {}
 
 
-def warnings(
-    facts: AdapterFacts, experiment: Experiment, method: Method, found: Iterable[str], *, lacks_sums: bool = False
-) -> Iterator[str]:
-    """Which classes the data lack, and what that means. found: the classes of the data."""
-    lacking = unknown_names(facts.classes, found)
+def warnings(run: str, renames: Renames, method: Method, *, lacks_sums: bool = False) -> Iterator[str]:
+    """Which classes of the earlier run the data lack or have under other names, and what that means."""
+    yield from renames.warnings()
+    experiment, lacking = renames.experiment, renames.lacking
     if not lacking or not method.traits.trains or not experiment.rounds.versions:
         return
     more = f" and {len(lacking) - MOST_NAMED:,} more" if lacking[MOST_NAMED:] else ""
-    cause = (
-        f"start_from: the data have no images of {', '.join(lacking[:MOST_NAMED])}{more}, which run {facts.run} knew"
-    )
+    cause = f"start_from: the data have no images of {', '.join(lacking[:MOST_NAMED])}{more}, which run {run} knew"
     if not isinstance(method, KeepsClasses):
         cure = "add some of their images, or use logistic for both runs"
         yield f"{cause}; with {experiment.method.name} the model may never name them again ({cure})"

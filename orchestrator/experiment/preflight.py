@@ -187,6 +187,9 @@ def judge_classes(plan: Plan, classes: tuple[str, ...], environment: Settings) -
     experiment = plan.experiment
     features = Features(load("quorate.workers.models", experiment.model.backbone), environment.cache)
     class_names = starting_model.classes_of(experiment, classes)
+    if not experiment.model.classes and len(classes) >= FEWEST_CLASSES[experiment.objective]:
+        lacking = set(unknown_names(class_names, classes))  # `oak_tree` may have become `oak tree`
+        class_names = tuple(name for name in class_names if name not in lacking)
     agreed = Setting(experiment=experiment, classes=class_names, fingerprint=features.backbone.fingerprint)
     setting = agree(agreed, features)
     if plan.method.learns_words or not plan.method.traits.cached or plan.method.traits.mixed or experiment.start_from:

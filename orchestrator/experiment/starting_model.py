@@ -4,16 +4,18 @@ The model and the split are taken over. Clients begin without private state, gro
 server keeps beside the model. Moments that are part of the model go on if the earlier method had them too.
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
+from types import MappingProxyType
 
 import torch
 
 from quorate.infra.file_status import is_file
 from quorate.orchestrator.storage import run_folder, snapshots
 from quorate.orchestrator.storage.model_lookup import Wanted, find_model
+from quorate.schemas.class_changes import EarlierClasses
 from quorate.schemas.errors import ConfigError, PluginError
 from quorate.schemas.experiment import Experiment, Setting
 from quorate.schemas.messages import ALL, VISITORS
@@ -22,9 +24,14 @@ from quorate.schemas.splits import FOLDS, EarlierRun, SplitChanges, SplitRecord
 from quorate.workers.inference.adapter_file import Adapter, by_group, of_group
 from quorate.workers.linear.folds import left_out_name, next_fold
 from quorate.workers.linear.model_tensors import ModelTensors, needs_statistics
-from quorate.workers.method import Method, State
+from quorate.workers.method import INNER, Method, State
 from quorate.workers.plugins import load, plugin_class
 from quorate.workers.tensors import Tensors
+
+NO_RENAMES: Mapping[str, str] = MappingProxyType({})
+
+HEAD = ("weight", "bias", INNER + "weight", INNER + "bias")
+"""The tensors of a linear head, which have a row for each class."""
 
 
 def find(named: str, folder: Path) -> Path:
@@ -65,15 +72,20 @@ def read(path: str | Path) -> Adapter:
     return found
 
 
-def classes_of(experiment: Experiment, found: tuple[str, ...]) -> tuple[str, ...]:
+def classes_of(
+    experiment: Experiment, found: tuple[str, ...], renamed: Mapping[str, str] = NO_RENAMES
+) -> tuple[str, ...]:
     """The classes of a run: those that it names, or else the earlier model's and then the others in its data.
 
-    Raises ConfigError.
+    renamed: the new names of earlier classes. Raises ConfigError.
     """
     if experiment.model.classes or experiment.start_from is None:
         return experiment.model.classes or found
     earlier = read(experiment.start_from).facts.classes
-    return (*earlier, *unknown_names(found, earlier))
+    gone = set(unknown_names(renamed, found))
+    spelled = {reading(name): name for name in (*renamed.values(), *earlier)}
+    kept = dict.fromkeys(spelled[reading(renamed[name])] if name in gone else name for name in earlier)
+    return (*kept, *unknown_names(found, kept))
 
 
 def earlier_run(experiment: Experiment) -> EarlierRun | None:
@@ -83,7 +95,9 @@ def earlier_run(experiment: Experiment) -> EarlierRun | None:
     adapter = read(experiment.start_from)
     split = None if experiment.sites else split_of(adapter, run_folder.find_adapter(Path(experiment.start_from)))
     facts = adapter.facts
-    return EarlierRun(run=facts.run, seed=facts.seed, split=split, has_folds=_has_folds(adapter, experiment))
+    classes = () if experiment.sites or (split and split.labels) else facts.classes
+    has_folds = _has_folds(adapter, experiment)
+    return EarlierRun(run=facts.run, seed=facts.seed, split=split, has_folds=has_folds, classes=classes)
 
 
 def split_of(adapter: Adapter, file: Path) -> SplitRecord | None:
@@ -104,7 +118,9 @@ def folder_of(adapter: Adapter, file: Path) -> Path | None:
     return None
 
 
-def with_model(state: State, adapter: Adapter, agreed: Setting, method: Method) -> State:
+def with_model(
+    state: State, adapter: Adapter, agreed: Setting, method: Method, renamed: Mapping[str, str] = NO_RENAMES
+) -> State:
     """Version 0 of a method, with the adapter's tensors in place of the initial ones.
 
     agreed: classes, backbone and seed of the new run. Raises ConfigError if the adapter does not fit them.
@@ -113,10 +129,25 @@ def with_model(state: State, adapter: Adapter, agreed: Setting, method: Method) 
         raise ConfigError(f"start_from: the model of run {adapter.facts.run} {problem}")
     if _drops_inner_blocks(adapter, agreed.experiment, method):
         adapter = of_group(adapter, VISITORS)
-    models = _models(state, adapter, agreed, method)
-    if _has_folds(adapter, agreed.experiment):
-        models[ALL] |= _left_out(state, adapter, agreed, method)
+    places = EarlierClasses.among(agreed.classes or (), adapter.facts.classes, renamed).places
+    models = _models(state, adapter, agreed, method, places)
+    for prefix, without in _left_out(adapter, agreed.experiment):
+        model = ModelTensors(_models(state, without, agreed, method, places)[ALL]).learned()
+        models[ALL] |= {prefix + name: tensor.clone() for name, tensor in model.items()}
     return replace(state, tensors=models)
+
+
+def unchanged_models(state: State, adapter: Adapter, experiment: Experiment) -> dict[str, Tensors]:
+    """For each group the tensors that `with_model` takes over, still with the earlier classes."""
+
+    def learned(of: Adapter, group: str) -> Tensors:
+        tensors = ModelTensors(_model_for(group, by_group(of))).learned()
+        return {name: tensor.clone() for name, tensor in tensors.items() if name in state.tensors[group]}
+
+    models = {group: learned(adapter, group) for group in state.tensors}
+    for prefix, without in _left_out(adapter, experiment):
+        models[ALL] |= {prefix + name: tensor for name, tensor in learned(without, ALL).items()}
+    return models
 
 
 def _has_folds(adapter: Adapter, experiment: Experiment) -> bool:
@@ -124,24 +155,28 @@ def _has_folds(adapter: Adapter, experiment: Experiment) -> bool:
     return ModelTensors(adapter.tensors).has_folds and experiment.use_all_labels and not experiment.privacy
 
 
-def _left_out(state: State, adapter: Adapter, agreed: Setting, method: Method) -> Tensors:
-    """The earlier models of the folds: those that were tested, and those that this run's start from (see LEFT_OUT)."""
-    earlier: Method = load("quorate.workers.methods", adapter.facts.method, allowed=(agreed.experiment.method.name,))
-    found: Tensors = {}
+def _left_out(adapter: Adapter, experiment: Experiment) -> Iterator[tuple[str, Adapter]]:
+    """The earlier models of the folds, each with its prefix (see LEFT_OUT); none unless both runs cross-validate.
+
+    These are the models that were tested, and those that this run's start from.
+    """
+    if not _has_folds(adapter, experiment):
+        return
+    earlier: Method = load("quorate.workers.methods", adapter.facts.method, allowed=(experiment.method.name,))
     for folds in (folds for fold in range(FOLDS) for folds in ((fold,), (fold, next_fold(fold)))):
-        without = replace(adapter, tensors=earlier.without(adapter.tensors, folds, tuned=len(folds) == 1))
-        model, prefix = _models(state, without, agreed, method)[ALL], left_out_name(folds)
-        found |= {prefix + n: t.clone() for n, t in ModelTensors(model).learned().items()}
-    return found
+        tensors = earlier.without(adapter.tensors, folds, tuned=len(folds) == 1)
+        yield left_out_name(folds), replace(adapter, tensors=tensors)
 
 
-def _models(state: State, adapter: Adapter, agreed: Setting, method: Method) -> dict[str, Tensors]:
+def _models(
+    state: State, adapter: Adapter, agreed: Setting, method: Method, places: Sequence[int | None]
+) -> dict[str, Tensors]:
     """The tensors of each group."""
     earlier, moments = by_group(adapter), tuple(filter(None, method.traits.means))
-    models = {}
+    models, classes = {}, len(agreed.classes or ())
     for group, initial in state.tensors.items():
         found = {
-            name: _with_new_classes(tensor, initial.get(name, tensor), adapter.facts.classes, agreed.classes or ())
+            name: _with_new_classes(tensor, initial.get(name, tensor), places, classes, is_head=name in HEAD)
             for name, tensor in ModelTensors(_model_for(group, earlier)).learned().items()
         }
         found |= {name: initial[name] for name in initial.keys() - ModelTensors(initial).learned()}
@@ -167,7 +202,7 @@ def split_warnings(changes: SplitChanges | None, site: str | None = None) -> Ite
     elif changes.new:
         yield (
             f"start_from: the data{where} have changed (new images: {changes.new:,}); earlier images keep "
-            "their parts unless both name and content are new; compare the accuracy with that of version 0"
+            "their parts unless both name and content are new; the earlier run's accuracy is of other test images"
         )
     if changes.not_tested:
         yield (
@@ -252,9 +287,8 @@ def _mismatch(adapter: Adapter, agreed: Setting, method: Method) -> str:
         return f"belongs to another backbone: {facts.backbone.name} {there}, but this run has {here}{cause}"
     if facts.objective != agreed.experiment.objective:
         return f"has the objective {facts.objective}, but this run has {agreed.experiment.objective}"
-    if dropped := unknown_names(facts.classes, classes):
-        return f"also has the class {dropped[0]!r}"
-    if len(classes) == len(facts.classes) and list(map(reading, classes)) != list(map(reading, facts.classes)):
+    names, earlier = list(map(reading, classes)), list(map(reading, facts.classes))
+    if names != earlier and sorted(names) == sorted(earlier):
         return "has its classes in another order; leave out model.classes to take it over"
     if method.traits.seeded and facts.seed != agreed.experiment.seed:
         return f"only means something with its seed, {facts.seed}"
@@ -278,25 +312,30 @@ def _model_for(group: str, earlier: dict[str, Tensors]) -> Tensors:
 
 
 def _with_new_classes(
-    tensor: torch.Tensor, initial: torch.Tensor, earlier: Sequence[str], classes: Sequence[str]
+    tensor: torch.Tensor, initial: torch.Tensor, places: Sequence[int | None], classes: int, *, is_head: bool
 ) -> torch.Tensor:
-    """The tensor with the initial values for new classes, if it has an axis of classes. Others keep theirs by name.
+    """The tensor with each earlier class in its place, if it has an axis of classes. Merged classes get their mean.
 
-    New rows also get the mean change of the others. Training may move all logits together, and a new class would
-    otherwise win always or never.
+    New rows get their initial values plus the mean change of the others. Training may move all logits together, and a
+    new class would otherwise win always or never.
     """
-    if tensor.shape == initial.shape or tensor.dim() != initial.dim():
+    if tensor.dim() != initial.dim():
         return tensor
-    index = {reading(name): i for i, name in enumerate(classes)}
-    places = [*(index[reading(name)] for name in earlier), len(classes)]  # with several labels a neutral text is last
-    axes = []
-    for old, new in zip(tensor.shape, initial.shape, strict=True):
-        if old != new and (old - len(earlier), new - len(classes)) not in ((0, 0), (1, 1)):
-            return tensor
-        axes.append(torch.arange(old) if old == new else torch.tensor(places[:old]))
-    known = torch.meshgrid(*axes, indexing="ij")
-    shift = (tensor - initial[known]).mean(dim=0) if tensor.shape[1:] == initial.shape[1:] else 0.0
-    return (initial + shift).index_put(known, tensor)
+    shapes = enumerate(zip(tensor.shape, initial.shape, strict=True))
+    of_classes = {axis: (old, new) for axis, (old, new) in shapes if old != new or (is_head and axis == 0)}
+    extra = {(old - len(places), new - classes) for old, new in of_classes.values()}
+    if list(places) == list(range(classes)) or extra not in ({(0, 0)}, {(1, 1)}):
+        return tensor
+    sources, targets = [], []
+    for axis, old in enumerate(tensor.shape):
+        ends = [*places, classes][:old] if axis in of_classes else range(old)  # several labels end with a neutral text
+        sources.append(torch.tensor([i for i, end in enumerate(ends) if end is not None], dtype=torch.int64))
+        targets.append(torch.tensor([end for end in ends if end is not None], dtype=torch.int64))
+    kept, known = tensor[torch.meshgrid(*sources, indexing="ij")], torch.meshgrid(*targets, indexing="ij")
+    shift = (kept - initial[known]).mean(dim=0) if len(kept) and tensor.shape[1:] == initial.shape[1:] else 0.0
+    sums = torch.zeros_like(initial).index_put(known, kept, accumulate=True)
+    counts = torch.zeros_like(initial).index_put(known, torch.ones_like(kept), accumulate=True)
+    return torch.where(counts > 0, sums / counts, initial + shift)
 
 
 def _other_form(initial: Tensors, found: Tensors, moments: tuple[str, ...]) -> str:

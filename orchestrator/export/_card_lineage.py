@@ -4,7 +4,7 @@ from collections.abc import Sequence
 
 from quorate.orchestrator.export._markdown import table, text
 from quorate.orchestrator.storage._lineage import ancestors
-from quorate.schemas.events import StartedEvent, first
+from quorate.schemas.events import ContinuedEvent, StartedEvent, first
 from quorate.schemas.run_records import Event
 
 INHERITED = (
@@ -26,4 +26,6 @@ def section(events: Sequence[Event]) -> list[str]:
     ]
     gap = AT_SITE if first(events, StartedEvent).site else UNKNOWN
     notes = [gap] if earlier[-1].owners is None else []
+    changes = first(events, ContinuedEvent).class_changes
+    notes += [text(f"{sentence[0].upper()}{sentence[1:]}.") for sentence in changes.sentences()]
     return ["## Earlier runs", INHERITED, table(("run", "version", "owners"), rows), *notes]

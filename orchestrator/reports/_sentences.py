@@ -7,6 +7,7 @@ from quorate.orchestrator.formatting import counted, listed, percent
 from quorate.orchestrator.reports._topics import Topic, earlier, topics
 from quorate.schemas._paired import Difference
 from quorate.schemas.benefit import Change, Gain, Question
+from quorate.schemas.class_changes import ClassChanges
 from quorate.schemas.report import Report
 
 MOST_NAMED = 4
@@ -200,16 +201,28 @@ def against_earlier(report: Report) -> Iterator[str]:
         return
     if change.mean is None:
         yield Answer(f"not compared with the earlier model: {change.not_asked}")
+        yield from _other_classes(report)
         return
     undecided = "next to no difference" if is_level(change.mean) else "no clear difference"
     said = {1: "better", -1: "worse", 0: undecided}[change.mean.sign]
     scores = _from_to(report, change.mean.before, change.mean.after)
     scope = _scope(change, change.mean, len(report.accuracy.final))
-    yield Answer(f"against the earlier model: {said}, {scores} ({scope})")
+    limit = ", on the classes that both know" if report.change and report.change.added else ""
+    yield Answer(f"against the earlier model{limit}: {said}, {scores} ({scope})")
+    yield from _other_classes(report)
     if len(change.owners) > 1 and (losers := _with_sign(change.owners, -1)):
         yield f"worse than the earlier model at {listed(losers, MOST_NAMED)}"
     if report.ranking is None:
         yield from _changed_classes(change)
+
+
+def _other_classes(report: Report) -> Iterator[str]:
+    """What was carried over, and how well the model finds its new classes."""
+    change = report.change or ClassChanges()
+    yield from map(Answer, change.sentences())
+    recalls = {c.name: f" (recall {percent(c.recall)})" for c in report.classes if c.images and c.recall is not None}
+    if added := [name + recalls.get(name, "") for name in change.added]:
+        yield Answer(f"new in this model: {listed(added, MOST_NAMED)}")
 
 
 def _changed_classes(change: Change) -> Iterator[str]:

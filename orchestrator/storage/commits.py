@@ -150,6 +150,10 @@ class Commits:
 
         return unpack(self.blobs.get(blob))
 
+    def put_earlier_model(self, data: bytes) -> BlobRef:
+        """Store the model of `start_from` under its digest."""
+        return put_once(self.blobs, keys.earlier_model(self.run, digest(data)), data)
+
     def put_setting(self, setting: bytes) -> BlobRef:
         """Store a setting under its digest."""
         return put_once(self.blobs, keys.setting(self.run, digest(setting)), setting)

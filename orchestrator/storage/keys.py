@@ -73,6 +73,11 @@ def model(run: str, number: int, sha256: str) -> str:
     return f"{root(run)}models/{number:08d}-{sha256}.safetensors"
 
 
+def earlier_model(run: str, sha256: str) -> str:
+    """The model of `start_from` with its own classes. It stays as long as the run."""
+    return f"{root(run)}earlier/{sha256}.safetensors"
+
+
 def journal(run: str, number: int, sha256: str) -> str:
     """The events of a version. With the digest, because a commit that failed may have left other events behind."""
     return f"{root(run)}journal/{number:08d}-{sha256[:16]}.jsonl"

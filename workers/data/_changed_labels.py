@@ -8,11 +8,12 @@ from quorate.workers.data.images import Images
 
 def changed_labels(before: Images, now: Images) -> int:
     """How many images of a run have other labels or captions now. An image is known by its content."""
-    old, new = _labels(before), _labels(now)
+    old, new = labels_by_content(before), labels_by_content(now)
     return sum(labels != new[content] for content, labels in old.items() if content in new)
 
 
-def _labels(images: Images) -> dict[str, set[str]]:
+def labels_by_content(images: Images) -> dict[str, set[str]]:
+    """The labels or captions of each image, together with those of its copies."""
     found: dict[str, set[str]] = defaultdict(set)
     texts = images.texts or [(images.classes[label],) for label in images.labels.tolist()]
     for content, own in zip(with_contents(images).contents, texts, strict=True):

@@ -224,7 +224,7 @@ def _keys(images: Images, index: int) -> tuple[str, str, str, str]:
     return content, _name(images, index), group, images.copies[index] if images.copies else content
 
 
-def _name(images: Images, index: int) -> str:
-    """The key of `<domain>/<class>/<file>`, without the file's ending."""
+def _name(images: Images, index: int, folder: str = "") -> str:
+    """The key of `<domain>/<class>/<file>`, without the file's ending. folder: in place of the file's own."""
     path = images.paths[index]
-    return short_hash(os.fsencode("/".join((images.domains[index], path.parent.name, path.stem))))
+    return short_hash(os.fsencode("/".join((images.domains[index], folder or path.parent.name, path.stem))))

@@ -17,7 +17,7 @@ import torch
 
 from quorate.schemas.disclosure import DOUBT
 from quorate.schemas.errors import BlobCorrupt, BlobMissing, CodecError, ConfigError, DataError, Refused
-from quorate.schemas.messages import _EARLIER, ClientResult, ClientSlot, Task
+from quorate.schemas.messages import ClientResult, ClientSlot, Task
 from quorate.schemas.privacy import Enrolment
 from quorate.workers import activity
 from quorate.workers.data.half_features import dense
@@ -33,6 +33,7 @@ from quorate.workers.execution._doubt_sums import with_doubt
 from quorate.workers.execution._questions import Questions
 from quorate.workers.execution._ready import Ready, finite, result_of
 from quorate.workers.execution.blob_client import BlobClient
+from quorate.workers.execution.earlier_model import earlier_scorer
 from quorate.workers.execution.failures import failure_code, is_timeout, public_message, redact_urls
 from quorate.workers.execution.owner_scores import Evaluation, joined, pooled
 from quorate.workers.execution.private_state import PrivateStore
@@ -56,7 +57,7 @@ from quorate.workers.privacy.protected_update import Protect
 from quorate.workers.privacy.units import training_groups, training_hash
 from quorate.workers.readout import Cosine
 from quorate.workers.setting import Setting
-from quorate.workers.tensors import Tensors, generator, on_device, unpack
+from quorate.workers.tensors import Tensors, generator, on_device
 from quorate.workers.training import one_thread
 from quorate.workers.update_stack import Row, read_labels, write_stack
 
@@ -377,11 +378,8 @@ class ClientTask:
 
     @cached_property
     def _earlier(self) -> Scorer | None:
-        """Version 0, if the run may end here and has started from another one."""
-        if not (self._may_be_last and _EARLIER in self.task.inputs):
-            return None
-        tensors = on_device(unpack(self.blobs.get(self.task.inputs[_EARLIER])), self.device)
-        return Scorer(self.method, self.setting, self.task.group, tensors)
+        """The model that the run has started from, if the run may end here."""
+        return earlier_scorer(self.task, self.setting, self.method, self.blobs) if self._may_be_last else None
 
     def _read_private(self, slot: ClientSlot) -> tuple[Tensors, dict[str, float]]:
         """A client's private state, and a metric if it is lost: the client then starts again without it."""

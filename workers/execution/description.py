@@ -6,6 +6,7 @@ from quorate.schemas.splits import SplitChanges, SplitRecord
 from quorate.workers.data.owners import Owners
 from quorate.workers.data.split_gaps import site_test
 from quorate.workers.execution.resources import Resources
+from quorate.workers.execution.run_data import split_fields
 from quorate.workers.execution.site import recorded_by_client, shared_domains
 from quorate.workers.execution.site_result import split_of
 
@@ -26,8 +27,7 @@ def describe(
         skipped=len(owners.skipped),
         domains=shared_domains(owners, site.data if site else None),
         fingerprint=resources.features(experiment.model.backbone).backbone.fingerprint,
-        split=record if _is_since(sender, 4) else None,
-        split_changes=changes,
+        **split_fields(record, changes, sender),
         stacks=not site and experiment.rounds.clients_per_task > 1 and _is_since(sender, 7),
         flags=_is_since(sender, 9),
         recorded=recorded_by_client(owners) if has_labels else None,

@@ -1,7 +1,7 @@
 """Turns the logits for an owner's images into the numbers that it reports. Everything here is on the CPU."""
 
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cached_property
 from itertools import accumulate
 from typing import Any
@@ -12,7 +12,7 @@ from quorate.schemas._paired import BY_AUC, FOLD_FACTOR, Asked, Paired, of_folds
 from quorate.schemas.class_scores import Predictions
 from quorate.schemas.experiment import Evaluate
 from quorate.schemas.messages import ClientResult
-from quorate.schemas.objective import PRESENT
+from quorate.schemas.objective import PRESENT, UNKNOWN
 from quorate.schemas.ranking import AUC, AUC_VARIANCE, ZERO_SHOT_AUC
 from quorate.workers.data.owners import Owner
 from quorate.workers.data.train_test_split import Parts
@@ -78,7 +78,7 @@ class Evaluation:
     """The model of a task on the images of one owner.
 
     train: the labels of the training images. zero_shot: the frozen backbone on the test images, if it is asked for.
-    earlier: version 0 on the test images, at the end of a run with `start_from`.
+    earlier: the model of `start_from` on the test images, at the end of a run. It gives minus infinity to new classes.
     _choosing: the places of the validation images that may choose the model; None for all.
     turns: with `use_all_labels`, first the one for the models that the owner keeps, and then one for each test fold.
     """
@@ -154,11 +154,20 @@ class Evaluation:
         return found | ({ZERO_SHOT_AUC: round(before.value, 9)} if before else {})
 
     def change(self) -> dict[Asked, Paired]:
-        """The comparison with version 0, if there is one."""
+        """The comparison with the earlier model, if there is one. It covers only the classes that both know."""
         if not (self.earlier and len(self.test.y)):
             return {}
-        pair = self.paired(self.earlier.right, self.test.right)
-        return {"earlier": pair, **self.by_auc("earlier", [self.earlier], self.test)}
+        y, is_new = self.test.y, self.earlier.logits.isneginf().all(dim=0)
+        if y.dim() == 1:
+            counts = ~is_new[y]
+        else:
+            y = y if y.is_floating_point() else y.masked_fill(is_new[:-1], UNKNOWN)
+            counts = torch.ones(len(y), dtype=torch.bool)
+        if not counts.any():
+            return {}
+        before, after = replace(self.earlier, y=y), replace(self.test, y=y)
+        pair = paired(before.right[counts], after.right[counts], after.unit_numbers[counts])
+        return {"earlier": self.widened(pair), **replace(self, test=after).by_auc("earlier", [before], after)}
 
 
 def pooled(result: ClientResult, clients: Sequence[Evaluation], spec: Evaluate) -> ClientResult:

@@ -1,7 +1,9 @@
 """The images of one run on this machine: listed and split when the run begins, and read back by later tasks."""
 
+from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
+from typing import Any
 
 import structlog
 
@@ -9,17 +11,20 @@ from quorate.infra.files import store_errors
 from quorate.schemas.base import canonical, digest
 from quorate.schemas.errors import ConfigError, Refused
 from quorate.schemas.experiment import Setting
+from quorate.schemas.messages import _is_since
 from quorate.schemas.splits import EarlierRun, SplitChanges, SplitRecord
 from quorate.workers.data._scoring_split import ScoringSplitter
 from quorate.workers.data.image_contents import ImageTracker, with_contents
 from quorate.workers.data.image_copies import with_copies
 from quorate.workers.data.image_list_cache import FileId, ImageListCache
 from quorate.workers.data.images import Images
+from quorate.workers.data.label_records import with_labels, with_relabelled
 from quorate.workers.data.owners import Owners, read_images
 from quorate.workers.data.run_split import SiteRecords, Splitter, as_in_0_3
 from quorate.workers.data.train_test_overlap import find_overlap, find_shared_groups
 from quorate.workers.execution.site import Site, site_secret
 from quorate.workers.governance.approvals import as_agreed
+from quorate.workers.governance.kept_results import KeptResults
 from quorate.workers.privacy.units import check_units
 
 log = structlog.get_logger()
@@ -64,8 +69,15 @@ class RunData:
         earlier = [self._record_of(start)] if start else []
         images = with_copies(self._listed(refresh=True), self._cache)
         record, changes = self._splitter.decide(images, earlier)
+        namesake = self._records.read(self._run, draft=self._splitter.cross_validates) if self._records else None
+        if namesake and namesake.without_labels() != record:
+            record = self._beside(namesake.without_labels(), images, earlier)
+        if not self._setting.experiment.evaluate.all_images:
+            record = with_labels(record, images, earlier[0] if earlier else None)
+            if start and changes:
+                changes = with_relabelled(changes, images, earlier[0], self._classes_of(start))
         if self._records:
-            record = self._keep(self._records, record, images, earlier)
+            self._keep(self._records, record, is_needed=bool(earlier or namesake or record.folds))
         has_units = not images.is_pinned and (images.groups or len(set(images.copies)) < len(images))
         found = _with_leaks(changes, self._splitter.owners(images, record)) if has_units else changes
         if self._records is None:
@@ -93,29 +105,38 @@ class RunData:
         check_units(self._setting.experiment, owners, self._site)
         return owners, ImageTracker(images, self._read)
 
-    def _keep(
-        self, records: SiteRecords, record: SplitRecord, images: Images, earlier: list[SplitRecord]
-    ) -> SplitRecord:
-        """Write the record at a site, and return it. A site knows runs only by name, so it holds for namesakes too."""
-        namesake = records.read(self._run, draft=self._splitter.cross_validates)
-        if namesake and namesake != record:
-            pinned, _ = self._splitter.decide(replace(images, copies=(), is_pinned=True), earlier)
-            is_resumed = namesake == pinned  # the run began before copies and groups were kept together
-            record = namesake if is_resumed else self._splitter.decide(images, earlier, namesake)[0]
+    def _beside(self, namesake: SplitRecord, images: Images, earlier: list[SplitRecord]) -> SplitRecord:
+        """The record at a site that has one of this name. A site knows runs only by name, so it holds for both."""
+        pinned, _ = self._splitter.decide(replace(images, copies=(), is_pinned=True), earlier)
+        is_resumed = namesake == pinned  # the run began before copies and groups were kept together
+        return namesake if is_resumed else self._splitter.decide(images, earlier, namesake)[0]
+
+    def _keep(self, records: SiteRecords, record: SplitRecord, *, is_needed: bool) -> None:
+        """Write the record at a site. is_needed: the run cannot go on without it."""
         try:
             records.write(self._run, record)
         except OSError as e:
-            if earlier or namesake or record.folds:
+            if is_needed:
                 hint = "let the worker write to the folder `private` of site.yaml"
                 raise ConfigError(f"cannot record the split: {e.strerror}", hint=hint) from None
             log.warning("cannot record the split, so later runs cannot keep it", error=str(e))
-        return record
 
     def _record_of(self, earlier: EarlierRun) -> SplitRecord:
         if record := self._records.read(earlier.run) if self._records else earlier.split:
             return record
         images = self._lists.load(self._key(earlier.run, earlier.seed)) or self._read()
         return self._splitter.as_in(earlier).guess(images)
+
+    def _classes_of(self, earlier: EarlierRun) -> tuple[str, ...]:
+        """Those of the earlier model, as far as they are known here. A site finds them in its copy of that run."""
+        if self._site is None:
+            return earlier.classes
+        kept = KeptResults(self._site.private)
+        with suppress(ConfigError):
+            for version in kept.versions(earlier.run)[-1:]:
+                for evaluation in kept.read(earlier.run, version).values():
+                    return evaluation.setting.classes or ()
+        return ()
 
     def _listed(self, *, refresh: bool) -> Images:
         images = self._lists.get(self.key, lambda: with_contents(self._read()), refresh=refresh)
@@ -130,6 +151,14 @@ class RunData:
         return digest(canonical([run, self._splitter.site, seed, self._splitter.data.model_dump(mode="json")]))
 
 
+def split_fields(record: SplitRecord | None, changes: SplitChanges | None, sender: str | None) -> dict[str, Any]:
+    """What a Description says of the split, as far as a loop of this version knows it (see `to_loop`)."""
+    if not _is_since(sender, 21):
+        record = record and record.without_labels()
+        changes = changes and changes.model_copy(update={"relabelled": None})
+    return {"split": record if _is_since(sender, 4) else None, "split_changes": changes}
+
+
 def _with_leaks(changes: SplitChanges | None, owners: Owners) -> SplitChanges | None:
     """The changes with what copies and groups mean for the test; still None in a first run that has nothing to say."""
     everyone = (owners.clients | owners.held_out).values()
@@ -137,4 +166,4 @@ def _with_leaks(changes: SplitChanges | None, owners: Owners) -> SplitChanges | 
     if changes:
         return changes.model_copy(update=counts)
     counts["not_tested"] = sum(len(owner.images) - len(owner.parts.test) for owner in owners.held_out.values())
-    return SplitChanges(new=0, is_complete=True, **counts) if any(counts.values()) else None
+    return SplitChanges.model_validate({"new": 0, "is_complete": True, **counts}) if any(counts.values()) else None

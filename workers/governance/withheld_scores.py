@@ -49,6 +49,10 @@ def allowed_part(result: ClientResult, policy: Policy, experiment: ExperimentJso
     closed = [disclosure.TRAINING, *_rows_with_small_counts(result, policy)]
     rows = [row for row in disclosure.disclosures(experiment, policy) if row not in closed]
     sent = listed_part(result, listed(row.fields for row in rows))
+    earlier = sent.comparisons.get("earlier")
+    if earlier and earlier.images < result.metrics.get("examples", 0) and disclosure.MATRICES not in rows:
+        # It leaves out the images of new classes, so it is a score per class.
+        sent = sent.model_copy(update={"comparisons": {k: v for k, v in sent.comparisons.items() if k != "earlier"}})
     return sent.model_copy(update={"metrics": sent.metrics | _notes(result, sent, policy)})
 
 

@@ -113,10 +113,19 @@ def memory(server: Tensors, counts: torch.Tensor, means: torch.Tensor) -> Tensor
     return {EARLIER_COUNTS: counted(server, counts), EARLIER_MEANS: means}
 
 
-def placed(earlier: Tensors, places: Sequence[int], classes: int) -> Tensors:
-    """The tensors of `memory` with a row for each class of a new run. places: of the earlier classes among these."""
-    index = torch.tensor(places)
-    return {name: t.new_zeros(classes, *t.shape[1:]).index_copy(0, index, t) for name, t in earlier.items()}
+def placed(earlier: Tensors, places: Sequence[int | None], classes: int) -> Tensors:
+    """The tensors of `memory` with a row for each class of a new run. Classes with the same place are merged.
+
+    places: of the earlier classes among those of the run; None for one that is dropped.
+    """
+    kept = [row for row, place in enumerate(places) if place is not None]
+    index, counts = torch.tensor([places[row] for row in kept], dtype=torch.int64), earlier[EARLIER_COUNTS][kept]
+    found = {EARLIER_COUNTS: counts.new_zeros(classes).index_add(0, index, counts)}
+    if EARLIER_MEANS in earlier:
+        means, shares = earlier[EARLIER_MEANS][kept], (counts / found[EARLIER_COUNTS][index]).nan_to_num(1.0)
+        weighted = shares.to(means.dtype)[:, None] * means
+        found[EARLIER_MEANS] = means.new_zeros(classes, means.shape[1]).index_add(0, index, weighted)
+    return found
 
 
 def _average(counts: torch.Tensor) -> float:

@@ -249,10 +249,10 @@ class Logistic(Method):
         )
         return max(float(of_solver.mean()) for of_solver in angles)
 
-    def memory_of(self, earlier: State | None, places: Sequence[int], classes: int) -> Tensors:
+    def memory_of(self, earlier: State | None, places: Sequence[int | None], classes: int) -> Tensors:
         """The server's tensors at version 0, with which a run keeps the classes of the model that it starts from.
 
-        earlier: the last state of that model's run, if it is stored. places: of its classes among those of this run.
+        earlier: the last state of that model's run, if it is stored. places: as in `stand_ins.placed`.
         """
         server = earlier.server if earlier else {}
         if earlier and GRAM in server:

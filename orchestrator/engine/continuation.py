@@ -1,0 +1,103 @@
+"""Makes version 0 of a run with `start_from` out of the earlier model, and records what the run takes over."""
+
+from collections.abc import Collection, Iterator
+from dataclasses import dataclass, replace
+from functools import cached_property
+
+from quorate.infra.clock import Clock
+from quorate.orchestrator.experiment import _earlier_classes, starting_model
+from quorate.orchestrator.experiment.renamed_classes import Renames
+from quorate.orchestrator.storage import _lineage
+from quorate.orchestrator.storage.commits import Commits
+from quorate.orchestrator.storage.journal import Journal
+from quorate.schemas.class_changes import EARLIER_MODEL, ClassChanges, EarlierClasses
+from quorate.schemas.experiment import Setting
+from quorate.schemas.messages import BlobRef, Description
+from quorate.workers.inference.adapter_file import Adapter
+from quorate.workers.method import Method, State
+from quorate.workers.tensors import pack
+
+
+@dataclass(frozen=True)
+class Continuation:
+    """initial: version 0 as a worker has made it. Everything raises ConfigError if the earlier model is unfit."""
+
+    initial: State
+    agreed: Setting
+    method: Method
+    descriptions: Collection[Description]
+    commits: Commits
+
+    def state(self) -> State:
+        """Version 0, with what keeps the classes that the data lack."""
+        server = _earlier_classes.server_tensors(self._places.places, len(self._classes), self.method, self._stored)
+        return replace(self._started, server=server)
+
+    def put_earlier_models(self) -> dict[str, BlobRef]:
+        """Store the earlier model of each group for the comparison, if the run has other classes."""
+        if self._differs or not self._changes.has_other_classes:
+            return {}
+        models = starting_model.unchanged_models(self.initial, self._adapter, self.agreed.experiment)
+        facts = {EARLIER_MODEL: self._places.model_dump_json()}
+        return {group: self.commits.put_earlier_model(pack(tensors, facts)) for group, tensors in models.items()}
+
+    def record(self, journal: Journal, clock: Clock) -> None:
+        """Record where the run starts, what has become of the classes, and the warnings."""
+        earlier, experiment = self._adapter.facts, self.agreed.experiment
+        facts = earlier.model_dump(mode="json", include={"run", "version", "sha256"})
+        if self._differs:
+            facts["differs"] = self._differs
+        if self._changes.has_other_classes:
+            facts["class_changes"] = self._changes.model_dump(mode="json")
+        if earlier.thresholds and experiment.objective == "multi_label":
+            names = (self._changes.renamed.get(name, name) for name in earlier.classes)
+            facts["thresholds"] = dict(zip(names, earlier.thresholds, strict=True))
+        ancestors = _lineage.recorded(str(experiment.start_from), earlier)
+        journal.record("continued", clock.now(), 0, **facts, ancestors=ancestors)
+        for text in self._changes.sentences():
+            journal.record("noted", clock.now(), 0, text=text)
+        for reason in self._warnings():
+            journal.record("warned", clock.now(), 0, reason=reason)
+
+    def _warnings(self) -> Iterator[str]:
+        adapter, experiment, method = self._adapter, self.agreed.experiment, self.method
+        yield from starting_model.warnings(adapter, experiment.seed, method, experiment.model.prompts)
+        yield from starting_model._lost_inner_blocks(adapter, experiment, method)
+        yield from starting_model._lost_folds(adapter, experiment)
+        yield from _earlier_classes.warnings(adapter.facts.run, self._renames, method, lacks_sums=self._stored is None)
+
+    @cached_property
+    def _adapter(self) -> Adapter:
+        return starting_model.read(str(self.agreed.experiment.start_from))
+
+    @cached_property
+    def _stored(self) -> State | None:
+        facts, experiment = self._adapter.facts, self.agreed.experiment
+        return _earlier_classes.stored_state(facts, experiment, self.method, self.commits.blobs)
+
+    @cached_property
+    def _started(self) -> State:
+        return starting_model.with_model(self.initial, self._adapter, self.agreed, self.method, self._renames.clear)
+
+    @cached_property
+    def _differs(self) -> str:
+        """Why the run cannot be compared with the earlier model; empty if it can."""
+        if self._changes.has_other_classes and self.method.traits.mixed:
+            return "the classes have changed, and the owners have different backbones"
+        return starting_model._why_another_model(self._started, self._adapter, self.agreed.experiment, self.method)
+
+    @property
+    def _classes(self) -> tuple[str, ...]:
+        return self.agreed.classes or ()
+
+    @cached_property
+    def _renames(self) -> Renames:
+        return Renames.of(self.agreed.experiment, self._adapter.facts.classes, self.descriptions)
+
+    @cached_property
+    def _places(self) -> EarlierClasses:
+        return EarlierClasses.among(self._classes, self._adapter.facts.classes, self._renames.clear)
+
+    @cached_property
+    def _changes(self) -> ClassChanges:
+        return self._places.changes(self._classes)

@@ -1,0 +1,311 @@
+"""A run with `start_from` carries renamed and merged classes over, and compares only what both models know."""
+
+import json
+import shutil
+from pathlib import Path
+
+import numpy as np
+import pytest
+import torch
+from PIL import Image
+
+import quorate
+from quorate.orchestrator.experiment import starting_model
+from quorate.orchestrator.experiment.loader import read_experiment
+from quorate.orchestrator.export import _card_lineage
+from quorate.orchestrator.storage import run_folder
+from quorate.orchestrator.storage.journal import read_journal
+from quorate.schemas.splits import SplitChanges, SplitRecord
+from quorate.workers.execution.run_data import split_fields
+from tests.support.api_experiments import TOY, asked
+from tests.support.crashes import assert_survives_crashes
+from tests.support.findings import FINDINGS, LOGISTIC, write_table
+from tests.support.site_federation import Federation, command, ledger_of
+from tests.support.toys import experiment, paint, table
+
+ROUNDS = {"versions": 3, "in_flight": 2, "quorum": 2, "floor": 2}
+CARRIED = "carried over from the earlier model: blue is now navy"
+UNKNOWN = "start_from: blue may have been renamed or merged"
+
+
+@pytest.fixture(autouse=True)
+def images(tmp_path, monkeypatch):
+    """Two owners with amber, blue and green, and `unseen` images of each."""
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("QUORATE_CACHE", str(tmp_path / "cache"))
+    paint(Path("images"))
+    shutil.move("images/striped", "unseen")
+
+
+def planned(**changes):
+    return asked(**{"method": "logistic", "rounds": ROUNDS, "evaluate": {"alone": False}} | changes)
+
+
+def run(name, **changes):
+    return quorate.run(planned(**changes), name=name, verbose=False)
+
+
+def move(old, new, files="*", owners="images/*", prefix=""):
+    for path in sorted(Path().glob(f"{owners}/{old}/{files}")):
+        (folder := path.parent.with_name(new)).mkdir(exist_ok=True)
+        path.rename(folder / f"{prefix}{path.name}")
+        if not any(path.parent.iterdir()):
+            path.parent.rmdir()
+
+
+def add(name, colour, count=10):
+    random = np.random.default_rng(colour)
+    for owner in Path("images").iterdir():
+        (owner / name).mkdir(exist_ok=True)
+        for number in range(count):
+            pixels = np.clip(np.array(colour) + random.normal(0, 60, (8, 8, 3)), 0, 255)
+            Image.fromarray(pixels.astype(np.uint8)).save(owner / name / f"new-{number}.png")
+
+
+def answers(result, colour):
+    return set(result.predict(sorted(Path("unseen", colour).iterdir())))
+
+
+def on_classes(warnings):
+    return [text for text in warnings if text.startswith("start_from") and "have changed (new" not in text]
+
+
+def forget_labels(file):
+    """Make the record one of release 0.20."""
+    Path(file).write_text(SplitRecord.model_validate_json(Path(file).read_text()).without_labels().model_dump_json())
+
+
+def test_a_renamed_class_goes_on_as_if_it_had_kept_its_name():
+    run("first", use_all_labels=True)
+    same = run("same", start_from="first", use_all_labels=True)
+    move("blue", "navy")
+    checked = quorate.check(planned(start_from="first", use_all_labels=True))
+    second = run("second", start_from="first", use_all_labels=True)
+    assert second.classes == ("amber", "navy", "green") and answers(second, "blue") == {"navy"}
+    assert second.accuracy == same.accuracy and second.details.change.mean == same.details.change.mean
+    assert CARRIED in checked.facts and CARRIED in second.verdicts
+    assert not on_classes([*checked.warnings, *second.details.warnings])
+    assert json.loads(Path("runs/second/report.json").read_text())["change"]["renamed"] == {"blue": "navy"}
+    assert "blue is now navy" in _card_lineage.section(read_journal(second.folder))[-1]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("method", ["fedclip", "fedavg", "ridge"])
+def test_the_earlier_model_is_scored_with_its_own_names_and_rows(method):
+    first = run("first", method=method)
+    move("blue", "navy")
+    move("amber", "green", prefix="amber-")
+    second = run("second", method=method, start_from="first")
+    merged = {"amber": "green", "blue": "navy", "green": "green"}
+    names = [merged[name] for name in first.classes]
+    right = sum(count for true, given, count in first.details.confusion if names[true] == names[given])
+    assert second.classes == ("green", "navy") and second.details.change.mean.before == pytest.approx(right / 12)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("new", "classes"), [("amber", ("amber", "green")), ("both", ("both", "green"))])
+def test_two_classes_are_merged(new, classes):
+    run("first")
+    move("blue", new, prefix="blue-")
+    move("amber", new)
+    second = run("second", start_from="first")
+    assert second.classes == classes and answers(second, "blue") == answers(second, "amber") == {new}
+    assert not on_classes(second.details.warnings) and second.details.change.mean.sign == 0
+
+
+@pytest.mark.slow
+def test_a_rename_is_noticed_among_other_changes_and_again_by_a_third_run():
+    run("first")
+    for path in Path("images").glob("*/blue/00[0-3].png"):
+        path.unlink()
+    move("blue", "navy", prefix="other-")
+    add("navy", (30, 60, 220))
+    move("amber", "green", "000.png", prefix="corrected-")
+    second = run("second", start_from="first")
+    assert second.details.change.renamed == {"blue": "navy"} and not on_classes(second.details.warnings)
+    move("navy", "sea")
+    third = run("third", start_from="second")
+    assert third.classes == ("amber", "sea", "green") and third.details.change.renamed == {"navy": "sea"}
+
+
+@pytest.mark.slow
+def test_exchanged_names_exchange_their_rows():
+    first = run("first")
+    for old, new in (("blue", "spare"), ("amber", "blue"), ("spare", "amber")):
+        move(old, new)
+    start = run("start", start_from="first", rounds=ROUNDS | {"versions": 0})
+    before, after = (starting_model.read(result.adapter_file).tensors["weight"] for result in (first, start))
+    assert start.classes == first.classes and torch.equal(after, before[[1, 0, 2]])
+    assert answers(run("second", start_from="first"), "blue") == {"amber"}
+
+
+@pytest.mark.slow
+def test_a_split_class_stays_with_a_warning_until_the_experiment_leaves_it_out():
+    run("first")
+    move("blue", "navy", "00[0-4].png")
+    move("blue", "sky")
+    kept = run("kept", start_from="first")
+    (warning,) = on_classes(kept.details.warnings)
+    assert "images of blue are now labelled navy and sky" in warning and "model.classes" in warning
+    assert "blue" in kept.classes and on_classes(quorate.check(planned(start_from="first")).warnings) == [warning]
+    cured = run("cured", start_from="first", model={"backbone": TOY, "classes": ["amber", "green", "navy", "sky"]})
+    change = cured.details.change
+    assert (change.dropped, change.added, change.mean.sign) == (("blue",), ("navy", "sky"), 0)
+    assert not on_classes(cured.details.warnings) and answers(cured, "green") == {"green"}
+
+
+@pytest.mark.parametrize("new", ["navy", "green"])
+@pytest.mark.slow
+def test_a_class_that_only_one_owner_has_renamed_gets_a_warning(new):
+    run("first")
+    move("blue", new, owners="images/flat", prefix="blue-")
+    (warning,) = on_classes(quorate.check(planned(start_from="first")).warnings)
+    assert f"images of blue are now labelled blue and {new}" in warning and "at every owner" in warning
+
+
+@pytest.mark.slow
+def test_one_corrected_image_of_a_removed_class_does_not_merge_it():
+    run("first")
+    move("blue", "green", "000.png", "images/flat", "corrected-")
+    for folder in Path("images").glob("*/blue"):
+        shutil.rmtree(folder)
+    (warning,) = on_classes(quorate.check(planned(start_from="first")).warnings)
+    assert "the data have no images of blue" in warning
+
+
+@pytest.mark.slow
+def test_listed_classes_decide_the_order_and_whether_the_old_name_stays():
+    first = run("first")
+    move("blue", "navy")
+    model = {"backbone": TOY, "classes": ["amber", "green", "navy"]}
+    start = run("start", start_from="first", model=model, rounds=ROUNDS | {"versions": 0})
+    before, after = (starting_model.read(result.adapter_file).tensors["weight"] for result in (first, start))
+    assert torch.equal(after, before[[0, 2, 1]])
+    model["classes"].append("blue")
+    (warning,) = on_classes(quorate.check(planned(start_from="first", model=model)).warnings)
+    assert "model.classes still lists blue" in warning
+
+
+@pytest.mark.slow
+def test_a_class_is_renamed_in_a_table_with_groups():
+    file = table(Path("images"), group=lambda number: f"patient-{number // 2}")
+    data = {"name": "csv", "params": {"file": str(file)}, "partition": "by_domain"}
+    run("first", data=data)
+    file.write_text(file.read_text().replace(",blue,", ",navy,"))
+    assert run("second", data=data, start_from="first").classes == ("amber", "navy", "green")
+
+
+@pytest.mark.slow
+def test_a_new_name_may_have_the_same_text_as_the_old_one():
+    move("blue", "dark_blue")
+    run("first")
+    move("dark_blue", "dark blue")
+    assert run("second", start_from="first").classes == ("amber", "dark blue", "green")
+
+
+@pytest.mark.slow
+def test_one_of_several_labels_is_renamed_with_its_threshold():
+    write_table("data/north", FINDINGS, seed=0)
+    file, (*others, old) = Path("data/north/labels.csv"), FINDINGS
+
+    def with_labels(name, columns, **more):
+        data = {"name": "csv", "params": {"file": str(file), "label_columns": columns}}
+        changes = {"data": data, "rounds": {"versions": 3}, "evaluate": {"alone": False}}
+        return quorate.run(LOGISTIC | changes, name=name, verbose=False, **more)
+
+    first = with_labels("first", list(FINDINGS))
+    file.write_text(file.read_text().replace(old, "comet", 1))
+    second = with_labels("second", [*others, "comet"], start_from="first")
+    assert second.classes == (*others, "comet") and second.details.change.renamed == {old: "comet"}
+    assert second.details.ranking.earlier.mean.sign == 0
+    (event,) = (e for e in read_journal(second.folder) if e.event == "continued")
+    assert event.facts["thresholds"]["comet"] == starting_model.read(first.adapter_file).facts.thresholds[-1]
+    with_labels("fewer", others)
+    more = with_labels("more", [*others, "comet"], start_from="fewer").details
+    assert more.change.added == ("comet",) and more.ranking.earlier.mean.sign == 0
+
+
+@pytest.mark.slow
+def test_a_record_without_labels_shows_a_renamed_folder_but_not_renamed_files():
+    run("first")
+    forget_labels("runs/first/split.json")
+    move("blue", "navy")
+    assert run("second", start_from="first").classes == ("amber", "navy", "green")
+    move("navy", "navy", prefix="other-")
+    assert any(text.startswith(UNKNOWN) for text in run("third", start_from="first").details.warnings)
+
+
+@pytest.mark.slow
+def test_a_model_without_its_record_gets_a_warning():
+    shutil.copy(run("first").adapter_file, "copy.safetensors")
+    for folder in ("runs", "cache"):
+        shutil.rmtree(folder)
+    move("blue", "navy")
+    second = run("second", start_from="copy.safetensors")
+    assert any(text.startswith(UNKNOWN) for text in second.details.warnings) and second.details.change.mean.sign == 0
+
+
+@pytest.mark.slow
+def test_a_new_class_has_its_own_figure_and_does_not_make_the_model_better():
+    first = run("first")
+    add("white", (250, 250, 250), count=50)
+    second = run("second", start_from="first")
+    change = second.details.change
+    assert (change.mean.before, change.mean.sign, change.added) == (first.accuracy, 0, ("white",))
+    said = " ".join(command("report", "second").stdout.split())
+    assert "on the classes that both know: no clear" in said and "New in this model: white (recall 100.0 %)" in said
+
+
+@pytest.mark.slow
+def test_a_run_with_a_renamed_class_resumes_to_the_same_result(tmp_path, sweep):
+    run("first")
+    move("blue", "navy")
+    Path("next.yaml").write_text(json.dumps(planned(start_from="first")))
+    assert_survives_crashes(read_experiment(Path("next.yaml")), tmp_path, sweep, 8, lambda done, _: done.report.change)
+
+
+def at_sites(root, between, **keys_of_north):
+    """The report of the second of two runs on sites."""
+    sites, method = Federation(root, **keys_of_north), {"name": "logistic"}
+    folder = run_folder.save(sites.run("first", method=method), experiment(sites=("north", "south"), method=method))
+    between()
+    return sites.run("second", method=method, start_from=str(folder)).report
+
+
+def rename_at_sites():
+    move("blue", "navy", owners="*/images/*")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("has_labels", [True, False])
+def test_sites_tell_the_new_name(tmp_path, has_labels):
+    def between():
+        rename_at_sites()
+        for file in () if has_labels else Path().glob("*/private/.splits/first.json"):
+            forget_labels(file)
+
+    report = at_sites(tmp_path, between)
+    assert report.change.renamed == {"blue": "navy"} and len(report.change.owners) == 2
+    sent = [line.content for line in ledger_of(tmp_path / "north") if line.what == "description"]
+    assert sent[-1]["split_changes"]["relabelled"] == {"blue": ["navy"]}
+
+
+@pytest.mark.slow
+def test_a_site_that_keeps_the_old_name_keeps_the_class(tmp_path):
+    report = at_sites(tmp_path, lambda: move("blue", "navy", owners="north/images/*"))
+    assert not report.change.renamed and "at every owner" in on_classes(report.warnings)[0]
+
+
+@pytest.mark.slow
+def test_a_policy_withholds_the_names_and_a_comparison_without_the_new_class(tmp_path):
+    report = at_sites(tmp_path, rename_at_sites, shared={"policy": {"per_class": False}})
+    assert any(text.startswith(UNKNOWN) for text in report.warnings) and "both know" in report.change.not_asked
+    assert "relabelled" not in str(ledger_of(tmp_path / "north"))
+
+
+def test_an_older_loop_gets_no_labels():
+    record = SplitRecord(keys={}, labels={"blue": ""})
+    changes = SplitChanges(new=0, not_tested=0, is_complete=True, relabelled={})
+    for sender, count in (("0.20.0", 0), ("0.21.0", 2)):
+        sent = split_fields(record, changes, sender).values()
+        assert sum("label" in part.model_dump_json() for part in sent) == count
