@@ -363,6 +363,18 @@ def test_corrections_hold_if_the_images_are_mounted_elsewhere_and_classes_are_re
     assert labels["mounted/flat/blue/x.png"] == "yellow" and set(labels.values()) == {"yellow", "navy", "green"}
 
 
+def test_corrections_hold_if_their_class_is_renamed_and_one_of_its_images_gets_another_label():
+    review("site.yaml")
+    save(f"{WRONG},amber\n{FIRST},\n{SECOND},blue\n")
+    review("site.yaml", "--apply")
+    for folder in list(Path("images").glob("*/green")):
+        folder.rename(folder.with_name("lime"))
+    Path("images/flat/lime/002.png").rename("images/flat/amber/moved.png")
+    labels = labels_of("site.yaml")
+    assert FIRST.replace("green", "lime") not in labels and labels[SECOND.replace("green", "lime")] == "blue"
+    assert labels["images/flat/amber/moved.png"] == "amber"
+
+
 def test_several_labels_are_corrected_and_later_changes_of_the_source_count():
     rows = "".join(f"{path},{path.parent.name};{path.parts[1]}\n" for path in Path("images").rglob("*.png"))
     Path("own.csv").write_text(f"path,labels\n{rows}")

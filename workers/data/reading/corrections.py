@@ -28,6 +28,9 @@ _FINDINGS = {
 }
 """The text and the cure for each kind. Without a cure it is a note."""
 
+_MOST = 0.75
+"""If a smaller share of a class's images has one new name, the class was divided and not renamed."""
+
 
 class Corrections:
     """What a table says about the images of a source. Raises DataError.
@@ -127,15 +130,24 @@ class Corrections:
             self._files[kind].append(str(self._source.paths[place]))
 
     def _present_names(self) -> dict[str, str]:
-        """Map the table's classes to the source's. A class that is gone has the name that all its images gained."""
-        classes, gained = set(self._source.classes), dict[str, set[str]]()
+        """Map the table's classes to the source's. A class that is gone has the name that most of its images gained."""
+        classes, sizes, gained = set(self._source.classes), Counter[str](), defaultdict[str, Counter[str]](Counter)
         for row, place in self.places.items():
             before = set(row.original.labels if row.original else ())
             for name in before - classes:
-                gained.setdefault(name, set(classes)).intersection_update(set(self._labels[place]) - before)
+                sizes[name] += 1
+                gained[name].update(set(self._labels[place]) - before)
         typed = {name for row in self.places for name in row.labels} - classes
         spelled = {name: matching_name(name, classes) or name for name in typed}
-        return spelled | {name: min(new) for name, new in gained.items() if len(new) == 1}
+        renamed = {old: new for old, names in gained.items() if (new := _new_name(names, sizes[old]))}
+        return spelled | renamed
+
+
+def _new_name(gained: Counter[str], images: int) -> str | None:
+    """Return the one name that nearly all images of a class have gained. The others were corrected meanwhile."""
+    most = max(gained.values(), default=0)
+    names = [name for name, times in gained.items() if times == most]
+    return names[0] if len(names) == 1 and most >= _MOST * images else None
 
 
 def labels_of(images: Images) -> list[Labels]:
