@@ -20,6 +20,8 @@ CHANGES = (
     User.correct_labels,
     User.add_class,
     User.remove_class,
+    User.rename_class,
+    User.merge_classes,
     User.add_owner,
 )
 TRAININGS = (User.train, User.train, User.review)

@@ -4,6 +4,7 @@ import os
 import random
 import re
 import shutil
+from collections import defaultdict
 from dataclasses import dataclass
 from itertools import count
 from pathlib import Path
@@ -98,6 +99,18 @@ class User:
         self._remove_folders(name)
         return f"remove the class {name}"
 
+    def rename_class(self) -> str:
+        old, new = self._class(), f"kind{next(self._numbers)}"
+        self._rename(old, new)
+        return f"rename the class {old} to {new}"
+
+    def merge_classes(self) -> str:
+        if len(set(self.labels.values())) < 3:
+            return self.add_class()
+        old = self._class()
+        self._rename(old, new := self._class(old))
+        return f"merge the class {old} into {new}"
+
     def add_owner(self) -> str:
         owner = f"clinic{next(self._numbers)}"
         for name in self.random.sample(sorted(set(self.labels.values())), 2):
@@ -136,9 +149,17 @@ class User:
             evaluate={"every": 2, "alone": False},
         )  # fmt: skip
         self.runs.append(name)
-        self.classes |= set(self.labels.values())
+        self.classes = (self.classes - self._renamed()) | set(self.labels.values())
         self.trained = self.labels
         return f"train {name} with use_all_labels: {use_all_labels}"
+
+    def _renamed(self) -> set[str]:
+        """The classes of the last run whose remaining images all have one other name."""
+        names = defaultdict(set)
+        for image, label in self.labels.items():
+            if image in self.trained:
+                names[self.trained[image]].add(label)
+        return {old for old, now in names.items() if len(now) == 1 and old not in now}
 
     def _write(self, **changes: object) -> None:
         before = yaml.safe_load(FILE.read_bytes()) if FILE.exists() else {}
@@ -173,6 +194,13 @@ class User:
     def _move(self, picture: Picture, folder: str) -> None:
         before, picture.folder = picture.path, folder
         os.renames(before, picture.path)
+
+    def _rename(self, old: str, new: str) -> None:
+        for picture in self.pictures:
+            picture.label = new if picture.label == old else picture.label
+            if picture.folder == old:
+                self._move(picture, new)
+        self._remove_folders(old)
 
     def _remove_folders(self, name: str) -> None:
         for folder in list(Path("images").glob(f"*/{name}")):
