@@ -58,8 +58,8 @@ class Evaluations:
     keeps_scores: the run is on sites, and its privacy keeps all scores there.
     sites: all that were asked to take part; none in a site's own copy, which knows nothing of the others.
     start_differs: why version 0 is not the model that the run of `start_from` has reported; empty if it is.
-    tests: as in the event `described`.
     earlier_thresholds: those of that model, by label. class_changes: what has become of its classes.
+    tests: as in the event `described`.
     """
 
     def __init__(self, events: Iterable[Event] = ()) -> None:

@@ -53,14 +53,14 @@ With [several labels per image](../labels.md), [report.json](report-json.md) als
 
 MEANINGS = {
     "run": "the name of the run",
-    "status": "how the run ended; `unfinished` in the copy of a version of a run that goes on",
+    "status": "how the run ended; `unfinished` in a copy made before its end",
     "accuracy": "of the frozen backbone and of the last version",
-    "seed": "that of the experiment",
-    "code_version": "the release of Quorate that started the run",
+    "seed": "the experiment's seed",
+    "code_version": "the release that started the run",
     "backbone_fingerprint": "a hash of the backbone's weights, architecture, preprocessing and precision",
     "Answered.images": "the number of test images",
     "Answered.answered": "those that the model is sure of",
-    "Answered.wrong": "those of the answered ones that it gets wrong",
+    "Answered.wrong": "its wrong answers among these",
     "Benefit.mean": "the mean over the owners",
     "Benefit.clients": "by owner",
     "Best.version": "its number",
