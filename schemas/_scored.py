@@ -128,7 +128,7 @@ class Evaluation(Frozen):
     review: Review | None = Field(default=None, exclude_if=operator.not_, description="if one has shaped the images")
     options_of_run: str = Field(default="", description="the options for reading that were taken over from the run")
     other: "Evaluation | None" = Field(default=None, description="a second model on the same images")
-    gain: Gain | None = Field(default=None, description="over the second model, on all images")
+    gain: Gain | None = Field(default=None, description="over the second model, on the classes that both know")
     unseen_gain: Gain | None = Field(default=None, description="the same on the images that neither model has seen")
 
     @property

@@ -20,7 +20,10 @@ Keys = Annotated[str, StringConstraints(pattern=rf"^([A-Za-z0-9+/]{{{KEY_LENGTH}
 """Short hashes in base64, one after the other."""
 
 Relabelled = dict[Label, tuple[Label, ...]]
-"""For classes of an earlier run, all names that their remaining images have now."""
+"""For classes of an earlier run, the name that nearly all their remaining images have now, or else all their names.
+
+A class that the data no longer have is among its own names if these images are only a hint.
+"""
 
 
 class SplitRecord(Frozen):

@@ -70,6 +70,8 @@ class Startup:
         self.tasks = StartupTasks(plan, runtime, lease, liveness, self.journal)
         self.missing: tuple[OpenTask, ...] = ()
         self.answers: dict[str, Description | str] = {}
+        self._descriptions: tuple[Description, ...] = ()
+        self._earlier_models: dict[str, BlobRef] = {}
 
     def commit(self, code_version: str) -> Commit:
         """Make and commit version 0. Raises RunFailed if no site answers, or their answers do not fit together."""
@@ -84,7 +86,8 @@ class Startup:
         for reason in (*label_rules.warnings(setting), *_first_warnings(self.plan, descriptions)):
             self.journal.record("warned", self.clock.now(), 0, reason=reason)
         ref = self.commits.put_setting(canonical(setting))
-        state, earlier_models = self._continued(self.init(ref, descriptions), setting, descriptions)
+        self._descriptions = descriptions
+        state = self.start_from(self.init(ref, descriptions), setting)
         self._check_size(state, descriptions)
         if encodes_first(self.plan) and not self.virtual:
             self._encode(ref, descriptions)
@@ -96,7 +99,8 @@ class Startup:
             descriptions=descriptions, open=self.missing, models={0: models}, assignment=dict(state.assignment),
             cursor=self.tasks.cursor, selector=self.plan.selector.dump(), refused=self.tasks.refused,
             server=self.commits.put_model(0, state.server) if state.server else None,
-            journal=self.commits.put_journal(0, self.journal.events), offline=offline, earlier_models=earlier_models,
+            journal=self.commits.put_journal(0, self.journal.events), offline=offline,
+            earlier_models=self._earlier_models,
         )  # fmt: skip
         try:
             return self.commits.write(commit)
@@ -243,7 +247,8 @@ class Startup:
             left_out = label_rules.left_out(experiment, descriptions, classes)
         classes = tuple(name for name in classes if name not in unknown_names(left_out, [*known, *renamed.values()]))
         if len(classes) < least:
-            raise RunFailed(f"run {self.run}: the sites have {len(classes)} class, at least {least} are needed")
+            holders = "sites" if experiment.sites else "data"
+            raise RunFailed(f"run {self.run}: the {holders} have {len(classes)} class, at least {least} are needed")
         split, earlier = (None, self._earlier) if experiment.sites else (descriptions[0].split, None)
         flags = self.plan.has_outline and all(d.flags for d in descriptions)
         return Setting(
@@ -308,17 +313,16 @@ class Startup:
         has_captions, has_public = self.plan.experiment.objective == "captions", self.plan.method.traits.needs_public
         encode_images(descriptions, ask, self.clock, has_captions=has_captions, has_public=has_public)
 
-    def _continued(
-        self, state: State, agreed: Setting, descriptions: tuple[Description, ...]
-    ) -> tuple[State, dict[str, BlobRef]]:
-        """Version 0 with the model of `start_from`, and `Commit.earlier_models`. Raises RunFailed if it is unfit."""
+    def start_from(self, state: State, agreed: Setting) -> State:
+        """Version 0, with the model of an earlier run if the experiment names one. Raises RunFailed if it is unfit."""
         if agreed.experiment.start_from is None:
-            return state, {}
-        continuation = Continuation(state, agreed, self.plan.method, descriptions, self.commits)
+            return state
+        continuation = Continuation(state, agreed, self.plan.method, self._descriptions, self.commits)
         with self._failing_the_run():
             state = continuation.state()
             continuation.record(self.journal, self.clock)
-            return state, continuation.put_earlier_models()
+            self._earlier_models = continuation.put_earlier_models()
+        return state
 
     @property
     def _earlier(self) -> EarlierRun | None:

@@ -66,18 +66,19 @@ def warnings(run: str, renames: Renames, method: Method, *, lacks_sums: bool = F
         return
     more = f" and {len(lacking) - MOST_NAMED:,} more" if lacking[MOST_NAMED:] else ""
     cause = f"start_from: the data have no images of {', '.join(lacking[:MOST_NAMED])}{more}, which run {run} knew"
+    drop = "to drop them, list the others in model.classes"
     if not isinstance(method, KeepsClasses):
         cure = "add some of their images, or use logistic for both runs"
-        yield f"{cause}; with {experiment.method.name} the model may never name them again ({cure})"
+        yield f"{cause}; with {experiment.method.name} the model may never name them again ({cure}; {drop})"
     elif experiment.objective == "multi_label":
         yield f"{cause}; such a label keeps its weights and its threshold, and no score of this run covers it"
     elif lacks_sums:
         yield (
             f"{cause}; the store has no sums of that run, so they are kept only roughly (start where that run is "
-            "stored, or add some of their images)"
+            f"stored, or add some of their images; {drop})"
         )
     else:
         yield (
             f"{cause}; the model keeps them only for images like that run's, and no score of this run covers them (add "
-            "some of their images, above all if these data come from another owner or camera)"
+            f"some of their images, above all if these data come from another owner or camera; {drop})"
         )

@@ -19,6 +19,13 @@ class Holding(NamedTuple):
     changes: SplitChanges | None
 
 
+class _Names(NamedTuple):
+    """The names that the images of a class have now. is_hint: these images do not speak for the class."""
+
+    now: list[str]
+    is_hint: bool
+
+
 @dataclass(frozen=True)
 class Renames:
     """earlier: the classes of the model that the experiment starts from."""
@@ -34,24 +41,26 @@ class Renames:
 
     @cached_property
     def clear(self) -> dict[str, str]:
-        """The new name of each class whose remaining images all have that name.
-
-        The old name must be out of use, or have passed to another class.
-        """
-        sole = {old: names[0] for old, names in self._names.items() if len(names) == 1}
-        in_use = set(map(reading, self.experiment.model.classes or self._found)) - set(map(reading, sole.values()))
-        return {old: new for old, new in sole.items() if reading(old) not in in_use}
+        """The new name of each class that has one, unless `model.classes` keeps the old name without images."""
+        sole = {old: now[0] for old, (now, is_hint) in self._names.items() if len(now) == 1 and not is_hint}
+        listed = set(map(reading, unknown_names(self.experiment.model.classes or (), self._found)))
+        return {old: new for old, new in sole.items() if reading(old) not in listed}
 
     @cached_property
     def lacking(self) -> list[str]:
         """The classes that the run keeps although the data have neither them nor any of their images."""
-        return [name for name in unknown_names(self._kept, self._found) if name not in self._names]
+        absent = unknown_names(self._kept, self._found) if self.holdings else []
+        return [name for name in absent if name not in self._names]
 
     def warnings(self) -> Iterator[str]:
         """Name the classes that stay in the model although they may have been renamed."""
         unclear = [old for old in self._kept if old in self._names and old not in self.clear]
         for old in unclear[:MOST_NAMED]:
-            yield f"start_from: the images of {old} are now labelled {some(self._names[old])}{self._outcome(old)}"
+            now, is_hint = self._names[old]
+            cause = f"the images of {old} are now labelled {some(now)}"
+            if is_hint:
+                cause = f"what is left of {old} is now labelled {some(now)}; that is too little to show a rename"
+            yield f"start_from: {cause}{self._outcome(old)}"
         if more := unclear[MOST_NAMED:]:
             yield f"start_from: the images of {some(more)} have other labels too, and the model keeps these classes"
         is_unknown = any(not own.changes or own.changes.relabelled is None for own in self.holdings)
@@ -82,13 +91,20 @@ class Renames:
         return [name for name in self.earlier if name not in dropped]
 
     @cached_property
-    def _names(self) -> dict[str, list[str]]:
-        """For each class with relabelled images, all names that they have now. A site that is silent keeps its own."""
-        names: dict[str, dict[str, str]] = {reading(old): {} for old in self.earlier}
+    def _names(self) -> dict[str, _Names]:
+        """For each class with relabelled images, all names that they have now.
+
+        A site that is silent keeps its own. Hints count only if nobody has more to say.
+        """
+        firm: dict[str, dict[str, str]] = {reading(old): {} for old in self.earlier}
+        hints: dict[str, dict[str, str]] = {old: {} for old in firm}
         for classes, changes in self.holdings:
             own = {reading(name): name for name in classes}
             told = {reading(old): new for old, new in ((changes and changes.relabelled) or {}).items()}
-            for old, found in names.items():
-                found |= {key: own[key] for key in map(reading, told.get(old, [old])) if key in own}
-        changed = (old for old in self.earlier if names[reading(old)].keys() - {reading(old)})
-        return {old: sorted(names[reading(old)].values()) for old in changed}
+            for old in firm:
+                keys = set(map(reading, told.get(old, [old])))
+                found = hints if old in keys and old not in own else firm
+                found[old] |= {key: own[key] for key in keys if key in own}
+        names = {old: firm[reading(old)] or hints[reading(old)] for old in self.earlier}
+        changed = (old for old in self.earlier if names[old].keys() - {reading(old)})
+        return {old: _Names(sorted(names[old].values()), is_hint=not firm[reading(old)]) for old in changed}

@@ -101,13 +101,11 @@ def sentences(evaluation: Evaluation) -> Iterator[str]:
         yield f"{unknown:,} of the {cells:,} labels {'is' if unknown == 1 else 'are'} unknown. No score counts them."
     yield from _caveats(evaluation, "The model")
     yield from _doubt(evaluation)
-    if evaluation.other and evaluation.gain:
+    if evaluation.other:
         yield f"The other model is {evaluation.other.model}."
         yield from _caveats(evaluation.other, "It")
         yield from _unshared(evaluation, evaluation.other)
-        yield _gain(evaluation.gain, "all images")
-    if evaluation.unseen_gain:
-        yield _gain(evaluation.unseen_gain, "the images that neither has seen")
+        yield from _gains(evaluation, evaluation.other)
 
 
 def result(evaluation: Evaluation) -> str:
@@ -277,6 +275,16 @@ def _unshared(first: Evaluation, other: Evaluation) -> Iterator[str]:
     ranked = [{c.name for c in own.scores.classes if c.auc} for own in (first, other)]
     if first.gain and first.gain.mean_auc and ranked[0] != ranked[1]:
         yield "The models have different labels, and are compared on those that both have."
+
+
+def _gains(first: Evaluation, other: Evaluation) -> Iterator[str]:
+    is_part = (first.lacking or other.lacking) and "single_label" in (first.objective, other.objective)
+    if not first.gain:
+        yield "No image has a class that both models know, so they cannot be compared."
+        return
+    yield _gain(first.gain, "the images of the classes that both know" if is_part else "all images")
+    if first.unseen_gain:
+        yield _gain(first.unseen_gain, f"{'those' if is_part else 'the images'} that neither has seen")
 
 
 def _gain(gain: Gain, images: str) -> str:

@@ -67,7 +67,8 @@ def test_another_run_of_the_same_name_gives_no_sums_and_the_head_must_do(first, 
 def test_another_method_warns_before_it_trains():
     experiment = on("new", start_from="first", method="fedavg")
     expected = (
-        "with fedavg the model may never name them again (add some of their images, or use logistic for both runs)"
+        "with fedavg the model may never name them again (add some of their images, or use logistic for both runs; "
+        "to drop them, list the others in model.classes)"
     )
     assert said(quorate.check(experiment).warnings) == expected
     assert said(quorate.run(experiment, verbose=False).details.warnings) == expected

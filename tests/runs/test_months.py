@@ -52,6 +52,13 @@ def assert_no_model_knows_its_test(user: User, seen: Seen) -> None:
         assert not leaked, "a model is tested on images of patients that it has learned from"
 
 
+def assert_classes_follow_the_user(user: User, result: quorate.Result) -> None:
+    """A removed class stays. A renamed or merged one goes, or stays with a warning if more has happened to it."""
+    warned = set(re.findall(r"of (\w+) (?:is|are) now labelled", " ".join(result.details.warnings)))
+    gone = user.only_renamed() | (user.renamed.keys() - warned)
+    assert sorted(result.classes) == sorted((user.classes - gone) | set(user.labels.values()))
+
+
 def plan(user: User, length: int) -> list[Callable[[User], str]]:
     """So many steps between a first and a last run. No step is repeated before all have had their turn."""
     steps = []
@@ -69,7 +76,8 @@ def play(user: User, length: int, steps: list[str]) -> None:
             seen = user.watcher.finish(Path("runs", user.runs[-1], "adapter.safetensors"))
             assert_run_uses_every_image(user, seen, result)
             assert_no_model_knows_its_test(user, seen)
-            assert sorted(result.classes) == sorted(user.classes)
+            assert_classes_follow_the_user(user, result)
+            user.take_model(result.classes)
             # Only a plain split after folds may be left without a test.
             assert seen.tested or len(user.splits) > 1
         if step is not User.train:

@@ -78,7 +78,7 @@ def test_one_class_alone_ends_the_run_with_the_reason(tmp_path: Path) -> None:
         for name in ("blue", "green"):
             (root / domain / name).rename(tmp_path / f"{domain}-{name}")
     report = run(_experiment(root, rounds=ALL_OF), tmp_path).report
-    assert report.status == "failed" and "the sites have 1 class, at least 2 are needed" in report.reason
+    assert report.status == "failed" and "the data have 1 class, at least 2 are needed" in report.reason
 
 
 @needs_raw_names

@@ -147,6 +147,7 @@ def test_a_split_class_stays_with_a_warning_until_the_experiment_leaves_it_out()
     kept = run("kept", start_from="first")
     (warning,) = on_classes(kept.details.warnings)
     assert "images of blue are now labelled navy and sky" in warning and "model.classes" in warning
+    assert "to drop them, list" in on_classes(quorate.check(planned(start_from="kept")).warnings)[0]
     assert "blue" in kept.classes and on_classes(quorate.check(planned(start_from="first")).warnings) == [warning]
     cured = run("cured", start_from="first", model={"backbone": TOY, "classes": ["amber", "green", "navy", "sky"]})
     change = cured.details.change
@@ -170,7 +171,58 @@ def test_one_corrected_image_of_a_removed_class_does_not_merge_it():
     for folder in Path("images").glob("*/blue"):
         shutil.rmtree(folder)
     (warning,) = on_classes(quorate.check(planned(start_from="first")).warnings)
-    assert "the data have no images of blue" in warning
+    assert "what is left of blue is now labelled green" in warning and "model.classes" in warning
+
+
+@pytest.mark.slow
+def test_a_name_that_passes_to_other_images_is_a_new_class():
+    first = run("first")
+    move("blue", "navy")
+    add("blue", (250, 250, 250))
+    second = run("second", start_from="first")
+    change = second.details.change
+    assert (change.renamed, change.added, change.mean.before) == ({"blue": "navy"}, ("blue",), first.accuracy)
+    assert answers(second, "blue") == {"navy"} and not on_classes(second.details.warnings)
+
+
+@pytest.mark.slow
+def test_data_whose_classes_are_all_merged_are_refused():
+    run("first")
+    for name in ("amber", "blue"):
+        move(name, "green", prefix=name)
+    with pytest.raises(quorate.QuorateError, match="the data have 1 class"):
+        run("second", start_from="first")
+
+
+def compared(model, other, *options):
+    done = command("evaluate", model, "images", "--against", other, "--plugin", TOY, *options)
+    assert done.exit_code == 0, done.output
+    return " ".join(done.output.split())
+
+
+@pytest.mark.slow
+def test_evaluate_translates_the_answers_of_the_earlier_model():
+    run("first")
+    move("blue", "navy")
+    run("second", start_from="first")
+    move("navy", "sea")
+    move("amber", "green", prefix="amber-")
+    run("third", start_from="second")
+    for pair in (("third", "first"), ("first", "third")):
+        said = compared(*pair)
+        assert "blue counts as sea" in said and "amber counts as green" in said and "lacks" not in said
+        assert "On all images, the difference may be chance: +0.0" in said
+
+
+@pytest.mark.slow
+def test_evaluate_compares_unrelated_models_on_what_both_know_or_as_renamed():
+    run("first")
+    move("blue", "navy")
+    run("second")
+    assert "classes that both know, the difference may be chance: +0.0" in compared("second", "first")
+    for rename in ("blue=navy", "navy=blue"):
+        said = compared("second", "first", "--rename", rename)
+        assert "On all images, the difference may be chance: +0.0" in said and "lacks" not in said
 
 
 @pytest.mark.slow

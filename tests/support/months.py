@@ -4,7 +4,6 @@ import os
 import random
 import re
 import shutil
-from collections import defaultdict
 from dataclasses import dataclass
 from itertools import count
 from pathlib import Path
@@ -40,7 +39,7 @@ class User:
     """Each step changes the current folder and the user's own list alike, and returns what it has done.
 
     splits: the values of `use_all_labels` that runs choose from. trained: the label of each image in the last run.
-    classes: those that the last model must have.
+    classes: those of the last model. renamed: the present names of those that the user has renamed or merged since.
     """
 
     def __init__(self, seed: int, splits: tuple[bool, ...], watcher: Watcher) -> None:
@@ -51,6 +50,7 @@ class User:
         self.runs: list[str] = []
         self.trained: dict[int, str] = {}
         self.classes: set[str] = set()
+        self.renamed: dict[str, str] = {}
         self._numbers = count(1)
         for owner in ("north", "south"):
             for name in ("amber", "blue", "green"):
@@ -93,11 +93,18 @@ class User:
         if len(set(self.labels.values())) < 3:
             return self.add_class()
         name = self._class()
-        for picture in [p for p in self.pictures if name in (p.folder, p.label, self.trained.get(p.number))]:
+        gone = {name, *(old for old, new in self.renamed.items() if new == name)}
+        self.renamed = {old: new for old, new in self.renamed.items() if new != name}
+        pictures = [p for p in self.pictures if gone & {p.folder, p.label, self.trained.get(p.number)}]
+        for stray in [p for p in pictures if p.label == name and not p.is_reviewed][:1]:
+            stray.label = min(set(self.labels.values()) - {name})
+            self._move(stray, stray.label)
+            pictures.remove(stray)
+        for picture in pictures:
             picture.path.unlink()
             self.pictures.remove(picture)
         self._remove_folders(name)
-        return f"remove the class {name}"
+        return f"correct one image of the class {name}, and remove the others"
 
     def rename_class(self) -> str:
         old, new = self._class(), f"kind{next(self._numbers)}"
@@ -140,7 +147,7 @@ class User:
         return f"review {rows}, and {run}"
 
     def _next_run(self) -> str:
-        """Write its experiment, and expect its classes."""
+        """Write its experiment."""
         earlier, name = self.runs[-1] if self.runs else None, f"month{len(self.runs)}"
         owners, use_all_labels = len({picture.owner for picture in self.pictures}), self.random.choice(self.splits)
         self._write(
@@ -149,17 +156,15 @@ class User:
             evaluate={"every": 2, "alone": False},
         )  # fmt: skip
         self.runs.append(name)
-        self.classes = (self.classes - self._renamed()) | set(self.labels.values())
-        self.trained = self.labels
         return f"train {name} with use_all_labels: {use_all_labels}"
 
-    def _renamed(self) -> set[str]:
-        """The classes of the last run whose remaining images all have one other name."""
-        names = defaultdict(set)
-        for image, label in self.labels.items():
-            if image in self.trained:
-                names[self.trained[image]].add(label)
-        return {old for old, now in names.items() if len(now) == 1 and old not in now}
+    def only_renamed(self) -> set[str]:
+        """The renamed and merged classes none of whose images was also corrected, left out or deleted."""
+        labels = self.labels
+        return self.renamed.keys() - {old for i, old in self.trained.items() if labels.get(i) != self.renamed.get(old)}
+
+    def take_model(self, classes: tuple[str, ...]) -> None:
+        self.classes, self.trained, self.renamed = set(classes), self.labels, {}
 
     def _write(self, **changes: object) -> None:
         before = yaml.safe_load(FILE.read_bytes()) if FILE.exists() else {}
@@ -196,6 +201,9 @@ class User:
         os.renames(before, picture.path)
 
     def _rename(self, old: str, new: str) -> None:
+        self.renamed = {first: new if now == old else now for first, now in self.renamed.items()}
+        if old in self.classes:
+            self.renamed[old] = new
         for picture in self.pictures:
             picture.label = new if picture.label == old else picture.label
             if picture.folder == old:

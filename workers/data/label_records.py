@@ -6,20 +6,15 @@ All functions need images `with_contents`.
 from collections import Counter, defaultdict
 from collections.abc import Mapping, Sequence
 
-from quorate.schemas.names import reading
+from quorate.schemas.names import matching_name
 from quorate.schemas.splits import Relabelled, SplitChanges, SplitRecord
 from quorate.workers.data._changed_labels import labels_by_content
 from quorate.workers.data.images import Images
+from quorate.workers.data.new_names import MOST, are_enough, new_name
 from quorate.workers.data.split_records import _name, _Uses, key_set
 
 Members = Mapping[str, set[str]]
 """By class, the contents of its images."""
-
-FEWEST = 5
-"""If fewer of an owner's images move to a known class, their labels were only corrected."""
-
-SMALLEST_SHARE = 0.1
-"""If less of a class remains, and has moved to a known class, the class was removed and not merged."""
 
 
 def with_labels(record: SplitRecord, images: Images, earlier: SplitRecord | None) -> SplitRecord:
@@ -38,7 +33,7 @@ def with_relabelled(changes: SplitChanges, images: Images, earlier: SplitRecord,
     if before := {name: key_set(keys) for name, keys in earlier.labels.items()}:
         found = _renamed_labels(before, images) if images.objective == "multi_label" else _relabelled(before, images)
     elif images.objective == "single_label":
-        found = _relabelled(_by_folders(images, earlier, known), images) or None
+        found = _relabelled(_by_folders(images, earlier, known), images, is_whole=False) or None
     return changes.model_copy(update={"relabelled": found})
 
 
@@ -50,36 +45,50 @@ def _members(images: Images) -> Members:
     return members
 
 
-def _relabelled(before: Members, images: Images) -> Relabelled:
+def _relabelled(before: Members, images: Images, *, is_whole: bool = True) -> Relabelled:
     """The names that the images of a class have now, unless these are only corrections.
 
-    An image that has copies in several classes says nothing.
+    is_whole: `before` also has the images that are gone. An image that has copies in several classes says nothing.
     """
     times = Counter(content for contents in before.values() for content in contents)
     now = {content: min(own) for content, own in labels_by_content(images).items() if len(own) == times[content] == 1}
     owner_of = dict(zip(images.contents, images.clients or images.domains, strict=True))
-    known, found = set(map(reading, before)), {}
+    found = {}
     for old, contents in before.items():
-        remaining = contents & now.keys()
-        names = {now[content] for content in remaining}
-        moved = {content for content in remaining if reading(now[content]) != reading(old)}
-        moved_at = Counter(owner_of[content] for content in moved)
-        emptied = moved_at.keys() - {owner_of[content] for content in remaining - moved}
-        has_left = moved == remaining or any(moved_at[owner] >= FEWEST for owner in emptied)
-        has_new_name = not known.issuperset(map(reading, names))
-        if has_new_name or (has_left and len(moved) >= max(1, SMALLEST_SHARE * len(contents))):
-            found[old] = tuple(sorted(names))
+        by_owner = defaultdict[str, Counter[str]](Counter)
+        for content in contents & now.keys():
+            by_owner[owner_of[content]][now[content]] += 1
+        if names := _names_now(old, list(by_owner.values()), len(contents) if is_whole else None, images.classes):
+            found[old] = names
     return found
 
 
+def _names_now(old: str, owners: Sequence[Counter[str]], size: int | None, classes: Sequence[str]) -> tuple[str, ...]:
+    """What `Relabelled` says of a class, if anything. owners: the names that its remaining images have at each."""
+    names = sum(owners, Counter[str]())
+    if kept := matching_name(old, names):
+        at_owners = {new_name(own, own.total()) for own in owners if are_enough(own.total(), size)}
+        return tuple(sorted(names)) if at_owners - {kept, None} else ()
+    if are_enough(names.total(), size):
+        return (new,) if (new := new_name(names, names.total())) else tuple(sorted(names))
+    return (old, *sorted(names)) if names and not matching_name(old, classes) else ()
+
+
 def _renamed_labels(before: Members, images: Images) -> Relabelled:
-    """With several labels: for each that is gone, the new ones that exactly its remaining images have."""
+    """With several labels: for each that is gone, the new ones that nearly all its remaining images have.
+
+    It is only a hint if many other earlier images have the new label too.
+    """
     now, present = _members(images), set(images.contents)
     earlier = set[str]().union(*before.values())
     new = {name: contents & earlier for name, contents in sorted(now.items()) if name not in before}
     gone = {old: contents & present for old, contents in before.items() if old not in now}
-    found = {old: tuple(name for name in new if new[name] == left) for old, left in gone.items() if left}
-    return {old: names for old, names in found.items() if names}
+    found: Relabelled = {}
+    for old, left in gone.items():
+        if names := [name for name in new if left and len(new[name] & left) >= MOST * len(left)]:
+            alike = tuple(name for name in names if len(new[name] & left) >= MOST * len(new[name]))
+            found[old] = alike if alike and are_enough(len(left), len(before[old])) else (old, *names)
+    return found
 
 
 def _by_folders(images: Images, record: SplitRecord, known: Sequence[str]) -> Members:

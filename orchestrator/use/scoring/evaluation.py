@@ -7,6 +7,7 @@ from pathlib import Path
 
 import numpy as np
 
+from quorate.orchestrator.discovery.options import Option
 from quorate.orchestrator.discovery.reading import Choices
 from quorate.orchestrator.formatting import counted, listed, path_text
 from quorate.orchestrator.reports.html.file import _write
@@ -19,9 +20,10 @@ from quorate.orchestrator.use.scoring.columns import split_by
 from quorate.orchestrator.use.scoring.intervals import Mask
 from quorate.orchestrator.use.scoring.scores import Answers, calibration, confusion, mistakes, scores
 from quorate.orchestrator.use.scoring.seen import record_of
+from quorate.orchestrator.use.scoring.shared_names import Translated, asked_of, renames_of
 from quorate.schemas._scored import Evaluation, Gain, Seen
 from quorate.schemas.adapter import AdapterFacts
-from quorate.schemas.errors import ConfigError
+from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.objective import THRESHOLD, UNKNOWN
 from quorate.schemas.review import Review
 from quorate.workers.data._scoring_split import learned_from
@@ -47,19 +49,38 @@ def evaluate(
 
     by: columns to split the scores by. site: the site.yaml whose records tell what was trained on.
     """
-    labelled, added = labelled_for(models, source, choices, site)
-    classifiers = [_fitting(model.classifier, labelled) for model in models]
+    labelled, added = _read(models, source, choices, site)
+    renames = [renames_of(model, models, labelled.images.classes, choices.classes) for model in models]
+    classifiers = [_fitting(model.classifier, own, labelled) for model, own in zip(models, renames, strict=True)]
     labelled = _with_known_labels(labelled, classifiers)
     for name in by:
         split_by(name, labelled)  # a wrong name must not wait for the encoding
     labelled, answered = _answered(classifiers, labelled)
     columns = {name: split_by(name, labelled) for name in by}
     first, *others = (
-        _scored(model, _as_arrays(classifier, answers, labelled), labelled, columns, site)
+        _scored(model, classifier.renamed, _as_arrays(classifier, answers, labelled), labelled, columns, site=site)
         for model, classifier, answers in zip(models, classifiers, answered, strict=True)
     )
     found = _compared(first, others[0]) if others else first.evaluation
-    return found.model_copy(update={"options_of_run": str(added), "review": _review(labelled)})
+    notes = (*found.notes, *chain(*map(_on_renames, models, renames)))
+    return found.model_copy(update={"options_of_run": str(added), "review": _review(labelled), "notes": notes})
+
+
+def _read(models: Sequence[Opened], source: Path, choices: Choices, site: Path | None) -> tuple[Labelled, Option]:
+    """The images. In a comparison, `--rename` may name a class that only a model has."""
+    try:
+        return labelled_for(models, source, choices, site)
+    except (ConfigError, DataError):
+        of_models = [old for model in models for old in asked_of(model, choices.classes)] if models[1:] else []
+        if not (unused := model_names(choices.classes, of_models)):
+            raise
+    classes = {old: new for old, new in choices.classes.items() if old not in unused}
+    return labelled_for(models, source, replace(choices, classes=classes), site)
+
+
+def _on_renames(model: Opened, renamed: Mapping[str, str]) -> Iterator[str]:
+    if renamed:
+        yield f"in the answers of {model.name}, {listed([f'{old} counts as {new}' for old, new in renamed.items()], 5)}"
 
 
 def _review(labelled: Labelled) -> Review | None:
@@ -76,24 +97,25 @@ def write_page(evaluation: Evaluation, path: Path) -> None:
     _write(_evaluation_page.render(evaluation), path)
 
 
-def _fitting(model: Classifier, labelled: Labelled) -> Classifier:
+def _fitting(model: Classifier, renamed: Mapping[str, str], labelled: Labelled) -> Translated:
     """The model as it can be scored on these images. One that was trained on captions chooses among their classes."""
-    images, facts = labelled.images, model.facts
+    translated = Translated(model, renamed)
+    images, facts = labelled.images, translated.facts
     if images.objective == "multi_label" and facts.objective != "multi_label":
         message = f"the images have several labels each, but the model of run {facts.run} gives one"
         raise ConfigError(message, hint="score it on images with one class each")
     if facts.objective == "captions":
         if len(images.classes) < 2:
             raise ConfigError(f"run {facts.run} was trained on captions", hint="it needs images of two or more classes")
-        return model.among(images.classes)
+        return Translated(model.among(images.classes), {})
     if not model_names(images.classes, facts.classes):
         message = f"run {facts.run} knows none of the classes of these images: {listed(images.classes, 5)}"
         hint = f"it has {listed(facts.classes, 5)}; use --rename OLD=NEW or choose others with --role class=FIELD"
         raise ConfigError(message, hint=labelled.with_offers(hint))
-    return model
+    return translated
 
 
-def _with_known_labels(labelled: Labelled, models: Sequence[Classifier]) -> Labelled:
+def _with_known_labels(labelled: Labelled, models: Sequence[Translated]) -> Labelled:
     """Without the images on which one of the models cannot be scored, because none of their labels is known."""
     is_blank = np.any([_unknown(model.facts, labelled)[1].all(axis=1) for model in models], axis=0)
     if not is_blank.any():
@@ -103,15 +125,15 @@ def _with_known_labels(labelled: Labelled, models: Sequence[Classifier]) -> Labe
     return replace(labelled, images=images, notes=(*labelled.notes, note))
 
 
-def _answered(models: Sequence[Classifier], labelled: Labelled) -> tuple[Labelled, list[list[Answer]]]:
+def _answered(models: Sequence[Translated], labelled: Labelled) -> tuple[Labelled, list[list[Answer]]]:
     """The images that all models can read, and the answers of each model for these. Raises DataError if none is."""
-    found = [list(model._answers(labelled.images.paths)) for model in models]
+    found = [list(model.classifier._answers(labelled.images.paths)) for model in models]
     reasons = {i: answer.why for own in found for i, answer in enumerate(own) if isinstance(answer, Unreadable)}
     readable = labelled.without(reasons)
     return readable, [[a for i, a in enumerate(own) if isinstance(a, Answer) and i not in reasons] for own in found]
 
 
-def _as_arrays(model: Classifier, answers: Sequence[Answer], labelled: Labelled) -> Answers:
+def _as_arrays(model: Translated, answers: Sequence[Answer], labelled: Labelled) -> Answers:
     facts, has_several = model.facts, model.facts.objective == "multi_label"
     classes, unknown = _unknown(facts, labelled)
     names, places = model_names(labelled.images.classes, facts.classes), {name: k for k, name in enumerate(classes)}
@@ -119,7 +141,7 @@ def _as_arrays(model: Classifier, answers: Sequence[Answer], labelled: Labelled)
     truth, predicted = np.zeros((2, *unknown.shape), dtype=bool)
     for i, (labels, row) in enumerate(zip(labelled.labels, probabilities, strict=True)):
         truth[i, [places[names.get(label, label)] for label in labels]] = True
-        predicted[i, [places[name] for name in model.labels(row.tolist())] if has_several else row.argmax()] = True
+        predicted[i, [places[name] for name in model.labels(row)]] = True
     unknown &= ~truth  # the images may spell one label of the model in two ways
     kept: Mask = np.asarray(~unknown.all(axis=0))
     thresholds = (facts.thresholds or (THRESHOLD,) * len(facts.classes)) if has_several else ()
@@ -127,7 +149,7 @@ def _as_arrays(model: Classifier, answers: Sequence[Answer], labelled: Labelled)
         classes=tuple(compress(classes, kept)),
         truth=truth[:, kept],
         predicted=(predicted & ~unknown)[:, kept],
-        probabilities=probabilities[:, kept[: len(facts.classes)]],
+        probabilities=model.merged(probabilities)[:, kept[: len(facts.classes)]],
         units=labelled.units,
         has_several_labels=has_several,
         unfamiliar=_flag([answer.unfamiliar for answer in answers]),
@@ -151,10 +173,11 @@ def _flag(values: Sequence[bool | None]) -> Mask | None:
 
 
 def _scored(
-    opened: Opened, answers: Answers, labelled: Labelled, columns: Mapping[str, Mapping[str, list[int]]],
-    site: Path | None,
+    opened: Opened, renamed: Mapping[str, str], answers: Answers, labelled: Labelled,
+    columns: Mapping[str, Mapping[str, list[int]]], *, site: Path | None,
 ) -> _Scored:  # fmt: skip
-    facts, paths = opened.adapter.facts, list(map(path_text, labelled.images.paths))
+    facts = Translated(opened.classifier, renamed).facts if renamed else opened.adapter.facts
+    paths = list(map(path_text, labelled.images.paths))
     seen, is_seen = None, np.zeros(len(paths), dtype=bool)
     if record := record_of(opened, labelled, site):
         same, related = learned_from(labelled.images, record)
@@ -181,10 +204,15 @@ def _scored(
 
 
 def _compared(model: _Scored, other: _Scored) -> Evaluation:
-    unseen = ~(model.is_seen | other.is_seen)
-    changes = {"other": other.evaluation, "gain": _gain(model.answers, other.answers)}
-    if _is_part(unseen):
-        changes["unseen_gain"] = _gain(model.answers.take(unseen), other.answers.take(unseen))
+    """With one class per image, only the images count whose class both models know."""
+    both, unseen = (model.answers, other.answers), ~(model.is_seen | other.is_seen)
+    shared = ~np.any([own.truth[:, own.known :].any(axis=1) for own in both], axis=0)
+    shared |= all(own.has_several_labels for own in both)
+    changes: dict[str, object] = {"other": other.evaluation}
+    if shared.any():
+        changes["gain"] = _gain(*(own.take(shared) for own in both))
+    if _is_part(unseen[shared]):
+        changes["unseen_gain"] = _gain(*(own.take(shared & unseen) for own in both))
     return model.evaluation.model_copy(update=changes)
 
 

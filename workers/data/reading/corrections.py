@@ -16,6 +16,7 @@ from quorate.schemas.objective import IN_WORDS
 from quorate.workers.data.findings import Finding, Level, examples, left_out
 from quorate.workers.data.image_contents import with_contents
 from quorate.workers.data.images import NO_CLASS, Images, spellings
+from quorate.workers.data.new_names import new_name
 from quorate.workers.data.reading.review_tables import Labels, Row, file_keys, read_review, separator_for
 
 _FINDINGS = {
@@ -27,9 +28,6 @@ _FINDINGS = {
     "correction unchecked": ("unchecked rows that overrule the source", "delete outdated ones, and review again"),
 }
 """The text and the cure for each kind. Without a cure it is a note."""
-
-_MOST = 0.75
-"""If a smaller share of a class's images has one new name, the class was divided and not renamed."""
 
 
 class Corrections:
@@ -139,15 +137,8 @@ class Corrections:
                 gained[name].update(set(self._labels[place]) - before)
         typed = {name for row in self.places for name in row.labels} - classes
         spelled = {name: matching_name(name, classes) or name for name in typed}
-        renamed = {old: new for old, names in gained.items() if (new := _new_name(names, sizes[old]))}
+        renamed = {old: new for old, names in gained.items() if (new := new_name(names, sizes[old]))}
         return spelled | renamed
-
-
-def _new_name(gained: Counter[str], images: int) -> str | None:
-    """Return the one name that nearly all images of a class have gained. The others were corrected meanwhile."""
-    most = max(gained.values(), default=0)
-    names = [name for name, times in gained.items() if times == most]
-    return names[0] if len(names) == 1 and most >= _MOST * images else None
 
 
 def labels_of(images: Images) -> list[Labels]:
