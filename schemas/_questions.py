@@ -19,6 +19,7 @@ OTHER_CLASSES = (
     "no owner has scored both models on a class that both know (that needs test images of such a class, and at a "
     "site Quorate 0.21 and scores per class)"
 )
+NO_TEST = "the owners that train have no test images"
 NO_TIME = "the owners had no time for it; raise rounds.deadline_s"
 FEW_OWN_MODELS = "fewer than two owners have sent their own model in time (sites need share_own_model: true)"
 
@@ -94,6 +95,7 @@ class Answers:
             "captions have no classes for a model alone": self.experiment.get("objective") == "captions",
             "evaluate.alone is false": not (self.spec.get("alone", True) or self.spec.get("personal")),
             "evaluate.final is false": not self.spec.get("final", True),
+            NO_TEST: self._has_no_test,
             NO_TIME: self._reported("alone_overdue"),
         }
         return _first_true(reasons)
@@ -116,6 +118,7 @@ class Answers:
         if self.by_auc and asked != "earlier" and (reason := self.why_not_compared()):
             return reason
         if asked == "earlier":
+            reasons[NO_TEST] = self._has_no_test
             reasons[OTHER_CLASSES] = self.evaluations.class_changes.has_other_classes and self._reported("accuracy")
         if asked == "equal_classes":
             reasons["evaluate.per_class is false"] = not self.spec.get("per_class", True)
@@ -131,6 +134,12 @@ class Answers:
         reasons[NO_TIME] = self._reported("alone_overdue")
         reasons["no two owners have the same joint model"] = asked == "other_owners"
         return _first_true(reasons)
+
+    @property
+    def _has_no_test(self) -> bool:
+        evaluations = self.evaluations
+        is_empty = {split.get("test") for split in evaluations.clients.values()} == {0}
+        return is_empty and not (evaluations.cross_validated or self._reported("accuracy"))
 
     @property
     def _first(self) -> Asked:

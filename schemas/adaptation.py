@@ -8,6 +8,7 @@ from pydantic import Field, PositiveInt
 from quorate.schemas._paired import Difference
 from quorate.schemas.base import Frozen, Sha256, Shown
 from quorate.schemas.class_scores import Share
+from quorate.schemas.review import Review
 from quorate.schemas.splits import Keys
 
 ShareSource = Literal["images", "run", "user"]
@@ -33,6 +34,10 @@ class AdaptationCheck(Frozen):
     alone: Difference = Field(description="`before` is a model of the new labels alone")
     plain_given: Difference | None = Field(None, exclude_if=operator.not_, description="as `given`")
     plain_alone: Difference | None = Field(None, exclude_if=operator.not_, description="as `alone`")
+    review: Review | None = Field(default=None, exclude_if=operator.not_, description="if one has shaped these images")
+    never_named: tuple[Shown, ...] = Field(
+        default=(), exclude_if=operator.not_, description="with kept shares: scored classes that were never the answer"
+    )
 
 
 class Adaptation(Frozen):

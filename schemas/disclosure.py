@@ -168,7 +168,7 @@ DISCLOSURES = (
     ),
     Disclosure(
         "how many tested images a review has changed or left out",
-        {"Description": "review", "ReviewCounts": "tested changed left_out"},
+        {"Description": "review", "ReviewCounts": "tested changed left_out uncounted"},
         when="never with `privacy`, a `min_count` or `per_class: false`",
         is_sent=lambda experiment: not experiment.get("privacy"),
         is_allowed=lambda policy: policy.allows_all_counts,

@@ -16,17 +16,19 @@ class ReviewCounts(Frozen):
     tested: _Count
     changed: _Count
     left_out: _Count
+    uncounted: bool = Field(default=False, exclude_if=operator.not_)
 
 
 class Review(Frozen):
-    """What a review has done to the test."""
+    """How a review shaped the test."""
 
     tested: NonNegativeInt = Field(description="tested images")
-    changed: NonNegativeInt = Field(description="those with a corrected label")
-    left_out: NonNegativeInt = Field(description="further images that could have been tested")
-    unknown: tuple[str, ...] = Field((), exclude_if=operator.not_, description="sites (or `pool`) that gave no counts")
+    changed: NonNegativeInt = Field(description="those with corrected labels")
+    left_out: NonNegativeInt = Field(description="images removed before testing")
+    uncounted: bool = Field(default=False, exclude_if=operator.not_, description="reviewed, but not fully counted")
+    unknown: tuple[str, ...] = Field((), exclude_if=operator.not_, description="sites (or `pool`) without counts")
 
     @property
     def has_shaped_the_test(self) -> bool:
-        """Whether it is known to have changed or left out an image."""
-        return bool(self.changed or self.left_out)
+        """Whether it has changed or left out an image, or has taken place without a full record."""
+        return bool(self.changed or self.left_out or self.uncounted)

@@ -13,6 +13,7 @@ from quorate.orchestrator.api.html import COMPARED, in_brief, of_result, paragra
 from quorate.orchestrator.reports import absences, summary
 from quorate.orchestrator.reports._topics import accuracy_topics
 from quorate.orchestrator.reports.html.file import write_page
+from quorate.orchestrator.reports.reviews import with_review
 from quorate.orchestrator.reports.run_catalog import saved_timeline
 from quorate.orchestrator.reports.verdict import verdicts
 from quorate.orchestrator.storage import run_folder
@@ -347,7 +348,7 @@ class Result:
     def _read_stored(self) -> Report | AdapterFacts:
         """The report of the run, or the facts of an adapter that has none beside it."""
         if run_folder.is_of_run_folder(self._file) or not is_file(self._file):
-            return run_folder.read_report(self.folder / run_folder.REPORT)
+            return with_review(run_folder.read_report(self.folder / run_folder.REPORT), self.folder)
         return run_folder.checked_adapter(self._file).facts
 
     @property

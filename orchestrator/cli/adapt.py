@@ -38,7 +38,7 @@ def adapt(model: str, images: Path, to: Path, keep_shares: bool, shares: tuple[s
 
     Usually leave out --variant: adapt the main model, not the one for visitors.
     """
-    named = dict(map(_share, shares))
+    named = _shares(shares)
     print_starting(None)
     with loading_torch():
         from quorate.orchestrator.api import adapting  # noqa: PLC0415
@@ -60,6 +60,15 @@ def adapt(model: str, images: Path, to: Path, keep_shares: bool, shares: tuple[s
     formatting.print_lines(formatting.stdout(), "\n".join([*adapting.summary(adapted), f"wrote {folder}"]), wrap=True)
     evaluate = f"quorate evaluate {folder} OTHER_LABELLED_IMAGES {formatting.plain(adapted.options)}".rstrip()
     formatting.print_lines(formatting.stdout(), f"next: {evaluate}\nthen: quorate serve {folder}")
+
+
+def _shares(texts: tuple[str, ...]) -> dict[str, float]:
+    named: dict[str, float] = {}
+    for name, share in map(_share, texts):
+        if name in named:
+            raise ConfigError(f"the class {name!r} has two shares", hint="name each class once")
+        named[name] = share
+    return named
 
 
 def _share(text: str) -> tuple[str, float]:

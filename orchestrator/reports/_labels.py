@@ -7,6 +7,7 @@ from statistics import fmean
 from quorate.orchestrator.formatting import counted, listed, percent
 from quorate.orchestrator.reports._sentences import MOST_NAMED, Answer
 from quorate.orchestrator.reports._tables import Row, Rows
+from quorate.orchestrator.reports.untested import legend, marked
 from quorate.schemas._scored import Estimate, ScoresOfClass
 from quorate.schemas.objective import THRESHOLD
 from quorate.schemas.report import Report
@@ -49,19 +50,20 @@ def summary(labels: Sequence[ScoresOfClass], unlearned: Collection[str] = ()) ->
         yield Answer(f"lowest AUC of {len(aucs):,} labels: {listed([f'{n} {percent(aucs[n])}' for n in weakest])}")
 
 
-def table(labels: Sequence[ScoresOfClass], most: int) -> Rows:
+def table(labels: Sequence[ScoresOfClass], most: int, unlearned: Collection[str] = ()) -> Rows:
     """Return a row for each label, the lowest AUC first. most: rows."""
     has_unknown = any(c.unknown for c in labels)
 
     def row(c: ScoresOfClass) -> Row:
         counts = (c.images, c.unknown) if has_unknown else (c.images,)
         scores = (_cell(c.auc), percent(c.threshold, ""), _cell(c.sensitivity), _cell(c.specificity))
-        return c.name, *(f"{count:,}" for count in counts), *scores
+        return marked(c.name, unlearned), *(f"{count:,}" for count in counts), *scores
 
     head = ("label", "images", *(["unknown"] if has_unknown else []), "AUC", "threshold", "sensitivity", "specificity")
     rows = [row(c) for c in _weakest_first(labels)[:most]]
     rows += [(f"{len(labels) - most:,} more", *[""] * (len(head) - 1))] if len(labels) > most else []
-    return Rows("scores in % on the test images of all owners, the lowest AUC first", head, rows, by="label")
+    title = "scores in % on the test images of all owners, the lowest AUC first"
+    return Rows(title + legend((c.name for c in labels), unlearned), head, rows, by="label")
 
 
 def failures(report: Report) -> Iterator[str]:

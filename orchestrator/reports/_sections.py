@@ -67,7 +67,7 @@ def labels(ranking: Ranking | None, room: Room, unlearned: Collection[str] = ())
     if not (found := ranking.labels if ranking else ()):
         return Section(key, title)
     sentences = list(_labels.summary(found, unlearned))
-    return Section(key, title, sentences, _labels.table(found, room.rows), note=_labels.note(found))
+    return Section(key, title, sentences, _labels.table(found, room.rows, unlearned), note=_labels.note(found))
 
 
 def warnings(report: Report, most: int) -> Iterator[str]:

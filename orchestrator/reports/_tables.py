@@ -7,6 +7,7 @@ from typing import Self
 from quorate.orchestrator.formatting import percent
 from quorate.orchestrator.reports._sentences import points
 from quorate.orchestrator.reports._topics import earlier, first_key, topics
+from quorate.orchestrator.reports.untested import legend, marked
 from quorate.schemas._paired import Difference
 from quorate.schemas.benefit import Gain, Question
 from quorate.schemas.measure import measure_of
@@ -113,7 +114,10 @@ def change(report: Report, most: int) -> Iterator[Rows]:
     yield from _of_question(found, f"{measure_of(report)} in %", ("owner", *versions), most)
     if found and found.classes:
         untested = [(name, *_cells(None)) for name in found.untested[:most]]
-        yield Rows("recall in %", ("class", *versions, "gain"), [*_rows(found.classes, most), *untested], by="class")
+        unlearned = report.unlearned
+        rows = _rows({marked(name, unlearned): gain for name, gain in found.classes.items()}, most)
+        title = "recall in %" + legend(found.classes, unlearned)
+        yield Rows(title, ("class", *versions, "gain"), [*rows, *untested], by="class")
 
 
 def first_rows(rows: Sequence[Row], most: int) -> list[Row]:

@@ -6,6 +6,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from quorate.orchestrator.formatting import counted, listed
+from quorate.orchestrator.reports.reviews import with_review
 from quorate.orchestrator.storage.journal import read_ends, read_journal
 from quorate.orchestrator.storage.run_folder import REPORT, read_report
 from quorate.schemas import events as kinds
@@ -84,8 +85,8 @@ def find(events: Iterable[Event], evaluations: Evaluations, version: int) -> tup
 
 
 def saved_report(folder: Path) -> Report:
-    """The report in a run's folder, with `missing` also if an earlier release has written it. Raises ConfigError."""
-    report = read_report(folder / REPORT)
+    """The report in a run's folder, with `missing` and `review` even for earlier releases. Raises ConfigError."""
+    report = with_review(read_report(folder / REPORT), folder)
     with suppress(ConfigError):  # the report stands without its journal
         has_sites = kinds.first(read_ends(folder), kinds.StartedEvent).experiment.get("sites")
         has_unheard = any(not (entry.accepted or entry.late) for entry in report.ledger.values())

@@ -13,7 +13,7 @@ from typing import Any
 from pydantic import ValidationError
 
 from quorate.orchestrator.formatting import dotted
-from quorate.orchestrator.reports import absences
+from quorate.orchestrator.reports import absences, reviews
 from quorate.orchestrator.reports.confidence_intervals import mean_interval
 from quorate.schemas._image_sets import ImageSet
 from quorate.schemas.base import canonical
@@ -113,7 +113,9 @@ def _read(name: str, events: Sequence[Event]) -> _Run:
     settings["code_version"] = totals.started.code_version
     measure, shown = measured(totals.evaluations)
     aucs = shown.report(totals.version) if measure == "AUC" else None
-    return _Run(line, experiment, settings, ImageSet.of(experiment, events), [*_absences(name, events, totals)], aucs)
+    warned = reviews.warning(reviews.review_at(totals.evaluations, totals.version), measure)
+    notes = [*_absences(name, events, totals), *(f"{name}: {said}" for said in warned)]
+    return _Run(line, experiment, settings, ImageSet.of(experiment, events), notes, aucs)
 
 
 def _figures(scores: Accuracies) -> dict[str, Any]:

@@ -226,11 +226,12 @@ def notes(report: Report) -> Iterator[str]:
 
 
 def _class_lines(report: Report) -> str:
-    """The means over the classes, and the classes that are recognised least."""
+    """The means over the classes, and those that are recognised least among the ones that can be tested."""
     scores = report.scores
     lines = f"over classes: recall {percent(scores.recall)}, precision {percent(scores.precision)}, macro F1 "
-    weakest = [f"{c.name} {percent(c.recall, unit='')}" for c in weakest_first(report.classes)[:WEAKEST]]
-    return f"{lines}{percent(scores.f1)}{_auc(scores)}\nleast recognised: {', '.join(weakest)} %"
+    tested = [c for c in weakest_first(report.classes) if c.name not in report.unlearned]
+    weakest = ", ".join(f"{c.name} {percent(c.recall, unit='')}" for c in tested[:WEAKEST])
+    return f"{lines}{percent(scores.f1)}{_auc(scores)}" + (f"\nleast recognised: {weakest} %" if weakest else "")
 
 
 def _auc(scores: Scores) -> str:

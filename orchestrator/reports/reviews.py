@@ -1,10 +1,17 @@
 """Says how far a review of the labels has shaped the images that a score is about."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
+from pathlib import Path
+from typing import Any
 
 from quorate.orchestrator.formatting import counted, listed
 from quorate.orchestrator.reports._sentences import MOST_NAMED, Detail
+from quorate.orchestrator.storage.journal import read_ends, read_journal
+from quorate.schemas.errors import ConfigError
 from quorate.schemas.evaluations import Evaluations
+from quorate.schemas.events import StartedEvent, first
+from quorate.schemas.report import Report
 from quorate.schemas.review import Review
 
 POOL = "pool"
@@ -15,19 +22,34 @@ MEANING = (
 )
 
 
+def _has_corrections(experiment: Mapping[str, Any]) -> bool:
+    """Whether a stored experiment names the table of a review."""
+    return bool((experiment.get("data") or {}).get("corrections"))
+
+
 def review_at(evaluations: Evaluations, version: int) -> Review | None:
     """Add up the counts of the sites that have scored a version; None if all say that no review has shaped the test."""
     sites = sorted(set(map(evaluations.site_of, evaluations.known_at(version))))
-    if not evaluations.tests and sites == [""] and not (evaluations.experiment.get("data") or {}).get("corrections"):
-        return None  # a simulation or a site's copy of an earlier release
     counts = {site: test.review for site in sites if (test := evaluations.tests.get(site)) and test.review}
+    if sites == [""] and not counts:  # a simulation or a site's copy of an earlier release
+        is_reviewed = _has_corrections(evaluations.experiment)
+        return Review(tested=0, changed=0, left_out=0, uncounted=True) if is_reviewed else None
     review = Review(
         tested=sum(own.tested for own in counts.values()),
         changed=sum(own.changed for own in counts.values()),
         left_out=sum(own.left_out for own in counts.values()),
+        uncounted=any(own.uncounted for own in counts.values()),
         unknown=tuple(site or POOL for site in sites if site not in counts),
     )
     return review if review.has_shaped_the_test or review.unknown else None
+
+
+def with_review(report: Report, folder: Path) -> Report:
+    """Return the report of a run's folder with its review, which releases before 0.21 did not store."""
+    with suppress(ConfigError):  # the report stands without its journal
+        if not report.review and _has_corrections(first(read_ends(folder), StartedEvent).experiment):
+            return report.model_copy(update={"review": review_at(Evaluations(read_journal(folder)), report.version)})
+    return report
 
 
 def after_review(review: Review | None) -> str:
@@ -37,12 +59,14 @@ def after_review(review: Review | None) -> str:
 
 def what_it_did(review: Review) -> str:
     """Return the counts of a review that has shaped the test."""
-    tested = counted(review.tested, "tested image")
-    changed = f"changed the labels of {review.changed:,} of {tested}"
-    left_out = f"left out {counted(review.left_out, 'image')}"
-    if not review.changed:
-        return f"a review has {left_out}, beside {review.tested:,} that {'is' if review.tested == 1 else 'are'} tested"
-    return f"a review has {changed}" + (f", and left out {review.left_out:,} more" if review.left_out else "")
+    done = []
+    if review.changed:
+        done.append(f"changed the labels of {review.changed:,} of {counted(review.tested, 'tested image')}")
+    if review.left_out:
+        done.append(f"left out {review.left_out:,} of the images from which the test is drawn")
+    if not done:
+        return "the labels were reviewed, and there is no record of how many images that changed or left out"
+    return f"a review has {', and '.join(done)}" + "; any other changes are not on record" * review.uncounted
 
 
 def warning(review: Review | None, measure: str = "score") -> list[str]:
@@ -56,8 +80,6 @@ def warning(review: Review | None, measure: str = "score") -> list[str]:
 def sentences(review: Review | None, measure: str) -> Iterator[str]:
     """Yield the warning, and who has not said whether there was a review."""
     yield from warning(review, measure)
-    if review and review.unknown == (POOL,):
-        yield Detail("it is not on record how many tested images a review has changed or left out, if any")
-    elif review and review.unknown:
+    if review and review.unknown:
         sites = listed(review.unknown, MOST_NAMED)
         yield Detail(f"it is unknown whether a review has shaped the test at {sites}: withheld, or an earlier release")

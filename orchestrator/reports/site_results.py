@@ -52,7 +52,7 @@ def own_scores(results: KeptResults) -> Iterator[dict[str, Any]]:
 
 def _review(counts: ReviewCounts | None) -> dict[str, Any]:
     """The counts of the whole site, if a review has shaped its test."""
-    return {"review": counts.model_dump()} if counts and (counts.changed or counts.left_out) else {}
+    return {"review": counts.model_dump()} if counts and Review(**dict(counts)).has_shaped_the_test else {}
 
 
 def _aucs(result: ClientResult, untrained: Mapping[str, float]) -> dict[str, Any]:

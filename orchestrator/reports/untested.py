@@ -1,6 +1,6 @@
 """Says which owners and classes a run cannot test, why, and what helps. `quorate check` says the same beforehand."""
 
-from collections.abc import Iterator
+from collections.abc import Collection, Iterable, Iterator
 
 from quorate.orchestrator.formatting import counted, listed
 from quorate.schemas.evaluations import Evaluations
@@ -13,7 +13,7 @@ _MORE_GROUPS = "add images of other patients or groups"
 CAUSES: dict[Cause, tuple[str, str]] = {
     "few": (
         "there are too few images or groups to set one aside",
-        f"{_MORE_GROUPS}, simulate fewer owners, or set use_all_labels: true",
+        f"{_MORE_GROUPS}, set use_all_labels: true, or in a simulation use fewer owners",
     ),
     "given": ("the split that the data give has none", "mark some images as test, or give no split"),
     "privacy": ("with privacy, chance decides the part of each image or group, and drew none", _MORE_GROUPS),
@@ -31,8 +31,8 @@ CAUSES: dict[Cause, tuple[str, str]] = {
 
 _GAPS = {
     "one_fold": (
-        "is in only one fold, like a class of one patient. That fold's model never saw it, which tends to lower the "
-        "score",
+        "has all its images in one fold (those of one patient, for example), so the model that tests them never saw "
+        "it, which tends to lower the score",
         _MORE_GROUPS,
     ),
     "without_training": (
@@ -76,9 +76,20 @@ def sentences(report: Report) -> Iterator[str]:
         yield from of_classes(untested.model_copy(update={"without_test": others}), noun)
 
 
-def of_owners(untested: Untested) -> Iterator[str]:
-    """Yield a sentence for each cause."""
-    for cause, (reason, cure) in CAUSES.items():
+def marked(name: str, unlearned: Collection[str]) -> str:
+    """Return the name of a class for a table of scores, with a mark if its score says nothing about the model."""
+    return f"{name} *" if name in unlearned else name
+
+
+def legend(names: Iterable[str], unlearned: Collection[str]) -> str:
+    """Return the end of the title of a table with these classes, if one of them is marked."""
+    return " (* cannot be tested)" if any(name in unlearned for name in names) else ""
+
+
+def of_owners(untested: Untested, *, for_site: bool = False) -> Iterator[str]:
+    """Yield a sentence for each cause. for_site: the reader can change the images, but not the experiment."""
+    for cause, (reason, usual_cure) in CAUSES.items():
+        cure = _MORE_GROUPS if for_site and cause == "few" else usual_cure
         if names := [name for name, own in untested.owners.items() if own == cause]:
             yield f"no test image, and so no score, at {listed(names, _MOST_NAMED)}: {reason} ({cure})"
 

@@ -5,14 +5,14 @@ from dataclasses import dataclass
 
 from quorate.orchestrator import formatting
 from quorate.orchestrator.monitoring.actions import COORDINATOR, Action, actions
-from quorate.orchestrator.reports import absences
+from quorate.orchestrator.reports import absences, reviews
 from quorate.orchestrator.reports.run_catalog import RunCatalog
 from quorate.orchestrator.service.follower import NO_ROOM, obstacle
 from quorate.orchestrator.service.spool import Job, Spool
 from quorate.orchestrator.storage.journal import read_short_names
 from quorate.orchestrator.storage.run_folder import FOLDER
 from quorate.schemas.events import WaitingEvent, first
-from quorate.schemas.measure import Measure
+from quorate.schemas.measure import Measure, measure_of
 from quorate.schemas.short_names import shortened
 from quorate.schemas.timeline import RunTimeline
 
@@ -73,6 +73,8 @@ def footnotes(rows: list[Row]) -> Iterator[str]:
         if run.report and run.report.missing:
             missing = shortened(run.report.missing, read_short_names(FOLDER / run.run))
             yield f"{run.run}: {'; '.join(absences.sentences(missing))}"
+        if run.report:
+            yield from (f"{run.run}: {said}" for said in reviews.warning(run.report.review, measure_of(run.report)))
 
 
 def _submitted(spool: Spool, job: Job, to_do: list[Action]) -> Row:

@@ -105,6 +105,22 @@ def test_classes_that_are_not_named_divide_the_rest_by_their_images(given):
     assert shares.of == pytest.approx({"boat": 0.6, "fish": 0.2, "star": 0.2})
 
 
+def test_a_share_finds_its_class_in_another_spelling(given):
+    assert class_shares(given._opened, ["boat", "fish"], {"Fish": 0.1}).of == pytest.approx({"boat": 0.9, "fish": 0.1})
+
+
+def test_shares_may_leave_a_part_for_a_class_without_images(given):
+    shares = class_shares(given._opened, ["boat", "star"], {"boat": 0.6, "star": 0.2})
+    assert shares.of == pytest.approx({"boat": 0.75, "star": 0.25})
+    with pytest.raises(ConfigError, match=r"add up to 1\.2"):
+        class_shares(given._opened, ["boat", "star"], {"boat": 0.6, "star": 0.6})
+
+
+def test_a_class_that_the_kept_shares_silence_is_named():
+    said = adapt("given", "few", "--to", "silent", "--share", "fish=0.000001")
+    assert "the adapted model never names fish." in said and "never names fish" in card("silent")
+
+
 @pytest.mark.parametrize(
     ("shares", "cause"),
     [
@@ -115,6 +131,8 @@ def test_classes_that_are_not_named_divide_the_rest_by_their_images(given):
         (["fish=nan"], "not between 0 and 1"),
         (["star=0.1"], "no image has that class"),
         (["fish=0.1", "boat=0.5"], "add up to 0.6"),
+        (["fish=0.1", "fish=0.2"], "has two shares"),
+        (["fish=0.1", "Fish=0.2"], "has two shares"),
     ],
 )
 def test_wrong_shares_are_refused(shares, cause):

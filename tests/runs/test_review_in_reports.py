@@ -9,7 +9,7 @@ import yaml
 
 import quorate
 from quorate.orchestrator.export import model_card
-from quorate.orchestrator.reports import _evaluation_text, short_report
+from quorate.orchestrator.reports import _evaluation_text, reviews, short_report
 from quorate.orchestrator.reports.verdict import verdicts
 from quorate.schemas.experiment import Data
 from quorate.schemas.messages import Description
@@ -24,6 +24,7 @@ from tests.support.site_federation import TOY, Federation, site_in
 from tests.support.toys import paint
 from tests.support.worker_bench import Bench
 
+UNCOUNTED = "may be too high: the labels were reviewed, and there is no record of how many"
 REVIEWED = {"params": {"root": "images"}, "corrections": "fixed.csv"}
 
 
@@ -54,7 +55,7 @@ def test_random_labels_without_those_that_a_review_doubts_do_not_pass_unnoticed(
         doubted = [(row["path"], "") for row in csv.DictReader(file) if row["suggestion"]]
     saved = write_csv("saved.csv", "path,label", doubted)
     ending = said("review", "mine.yaml", "--to", "looked", "--apply", "--saved", saved)
-    counts = f"a review has left out {len(doubted)} images, beside {120 - len(doubted)} that are tested"
+    counts = f"a review has left out {len(doubted)} of the images from which the test is drawn"
     assert ", after a review." in ending and f"Watch out: - the accuracy may be too high: {counts}" in ending
     assert counts in said("report", "mine") and counts in said("report", "mine", "--verbose")[:250]
     said("report", "mine", "--html")
@@ -66,10 +67,46 @@ def test_random_labels_without_those_that_a_review_doubts_do_not_pass_unnoticed(
     assert counts in said("evaluate", "mine", "mine.yaml", "--plugin", TOY).partition("Result:")[2]
     said("evaluate", "mine", "mine.yaml", "--plugin", TOY, "--html", "scored.html")
     assert counts in Path("scored.html").read_text()
+    assert f"mine: the accuracy may be too high: {counts}" in said("runs")
+    assert f"mine: the accuracy may be too high: {counts}" in said("compare", "mine", "mine")
     as_table = {"name": "csv", "params": {"file": "looked.csv"}}
     assert counts_of(as_table).left_out == len(doubted)
     Path("looked.csv.source").unlink()
-    assert counts_of(as_table) is None
+    Path("old.yaml").write_text(yaml.safe_dump(experiment(name="old", data=as_table | {"partition": "by_domain"})))
+    ending = said("run", "old.yaml")
+    assert ", after a review." in ending and f"may be too high: {counts}; any other changes are not on record" in ending
+
+
+def test_a_table_without_its_record_counts_as_a_review_even_without_emptied_rows():
+    rows = [(file, file.parent.name, 0) for file in boats_and_fish()]
+    data = {"name": "csv", "params": {"file": write_csv("looked.csv", "path,label,suspicion", rows)}}
+    assert UNCOUNTED in reviews.warning(Review(**dict(counts_of(data))))[0]
+
+
+@pytest.mark.slow
+def test_a_reviewed_run_of_an_earlier_release_is_marked():
+    table = write_csv("fixed.csv", "path,label", [(boats_and_fish()[0], "")])
+    quorate.run(experiment(corrections=table), verbose=False)
+    report, journal = Path("runs/mine/report.json"), Path("runs/mine/journal.jsonl")
+    report.write_text(json.dumps({k: v for k, v in json.loads(report.read_text()).items() if k != "review"}))
+    events = list(map(json.loads, journal.read_text().splitlines()))
+    assert [stored["facts"].pop("tests") for stored in events if stored["event"] == "described"]
+    journal.write_text("".join(json.dumps(stored) + "\n" for stored in events))
+    shown = said("report", "mine")
+    assert ", after a review." in shown and UNCOUNTED in shown and UNCOUNTED in said("runs")
+    assert "after a review" in repr(quorate.load("mine"))
+
+
+@pytest.mark.slow
+def test_an_adapted_model_has_the_counts_of_the_images_that_it_scores():
+    files = boats_and_fish()
+    quorate.run(experiment(model={"backbone": "tiny"}), verbose=False)
+    new = [*draw("data/east/boat", 20, 8), *draw("data/east/fish", 21, 8)]
+    rows = [(files[0], "fish"), (new[0], "fish"), (new[1], "")]  # the model has seen the first, which is not scored
+    Path("own.yaml").write_text(yaml.safe_dump(experiment(corrections=write_csv("fixed.csv", "path,label", rows))))
+    summary = said("adapt", "mine", "own.yaml", "--to", "own")
+    counts = "may be too high: a review has changed the labels of 1 of 15 tested images, and left out 1 of the images"
+    assert counts in summary and counts in Path("own/README.md").read_text()
 
 
 @pytest.mark.slow
@@ -83,7 +120,7 @@ def test_the_counts_hold_after_start_from_and_when_a_run_goes_on():
     Path("later.yaml").write_text(yaml.safe_dump(later))
     ending = said("run", "later.yaml", "--name", "later", "--set", "rounds.versions=4")
     assert quorate.load("later").version == 4
-    assert "changed the labels of 2 of 59 tested images, and left out 1 more" in ending
+    assert "changed the labels of 2 of 59 tested images, and left out 1 of the images" in ending
 
 
 @pytest.mark.slow
@@ -112,7 +149,7 @@ def test_a_site_sends_its_counts_and_has_them_in_its_own_report(tmp_path, monkey
     report = Federation(tmp_path, data=REVIEWED).run().report
     assert report.review == Review(tested=6 + 6, changed=4, left_out=2)  # each site tests two images of each class
     monkeypatch.chdir(tmp_path / "north")
-    own = "a review has changed the labels of 4 of 6 tested images, and left out 2 more"
+    own = "a review has changed the labels of 4 of 6 tested images, and left out 2 of the images"
     assert own in said("runs") and own in "".join(quorate.load("r", plugins=[TOY]).verdicts)
 
 
@@ -148,13 +185,13 @@ def test_the_card_has_the_counts_right_after_the_scores():
     described = event("described", **DESCRIBED.facts, tests={"": {"classes": [], "review": review}})
     card = model_card.write(told(described, event("evaluated", "a", 1, accuracy=1.0, examples=4)))
     scores, after, *_ = card.partition("## Accuracy")[2].split("\n## ")
-    assert "after a review" in scores and "changed the labels of 1 of 8 tested images, and left out 5 more" in after
+    assert "after a review" in scores and "changed the labels of 1 of 8 tested images, and left out 5 of the" in after
 
 
 def test_the_card_of_an_earlier_release_says_that_its_review_was_not_counted():
     started = event("started", experiment={"data": {"corrections": "fixed.csv"}})
     card = model_card.write(told(started, DESCRIBED, event("evaluated", "a", 1, accuracy=1.0, examples=4)))
-    assert "it is not on record how many tested images a review has changed" in card
+    assert UNCOUNTED in card and "after a review" in card
 
 
 def test_counts_of_some_sites_name_the_others():

@@ -1,8 +1,11 @@
 """A class, an owner or a run that cannot be tested is called that, by `check` beforehand and by the report."""
 
+from pathlib import Path
+
 import pytest
 
 import quorate
+from quorate.orchestrator.export import _card_sections
 from quorate.orchestrator.reports import short_report
 from quorate.orchestrator.reports.verdict import verdicts
 from quorate.schemas.untested import Gaps, SiteTest, Untested
@@ -11,7 +14,7 @@ from tests.support.findings import draw as draw_findings
 from tests.support.patients import BY_PATIENT, boats_and_fish, draw, experiment, said, write_csv
 from tests.support.site_federation import Federation, site_in
 
-ONE_FOLD = "star cannot be tested: it is in only one fold"
+ONE_FOLD = "star cannot be tested: it has all its images in one fold"
 
 
 @pytest.fixture(autouse=True)
@@ -38,6 +41,7 @@ def test_a_class_of_one_patient_is_not_called_never_found():
     missed = result.details.model_copy(update={"classes": (*others, star.model_copy(update={"recall": 0.0}))})
     assert "never finds" not in str([*verdicts(missed)])
     assert "never finds" in str([*verdicts(missed.model_copy(update={"untested": None}))])
+    assert "star" not in said("report", "mine", "--verbose").partition("least recognised:")[2].partition("%")[0]
     assert result.predict(draw("new/star", 21, 10)).count("star") > 5
 
 
@@ -49,6 +53,9 @@ def test_a_class_of_one_picture_cannot_be_tested(copies):
     for number in range(1, copies):
         file.with_stem(f"copy{number}").write_bytes(file.read_bytes())
     warned_and_run(experiment(), ONE_FOLD)
+    said("report", "mine", "--html")
+    classes = Path("mine.html").read_text().partition('id="classes"')[2]
+    assert "star *" in classes and "boat *" not in classes and "cannot be tested" in classes
 
 
 @pytest.mark.slow
@@ -67,6 +74,8 @@ def test_a_label_of_one_patient_is_no_fault_of_the_model():
     data = {"name": "csv", "params": params | {"label_columns": ["boat", "fish", "star"], "roles": {"group": "group"}}}
     result = warned_and_run(LOGISTIC | {"name": "r", "data": data, "rounds": {"versions": 3}}, f"the label {ONE_FOLD}")
     assert sum("star" in text for text in result.verdicts) == 1
+    card = "".join(_card_sections.sections(result.details))
+    assert "| star \\* |" in card and "cannot be tested):" in card
 
 
 @pytest.mark.slow
@@ -87,6 +96,7 @@ def test_groups_that_are_named_after_the_earlier_run_leave_no_test():
     warning = "at north, south: the model of start_from has learned from every image or from its group (leave out"
     report = warned_and_run(experiment(BY_PATIENT, start_from="first"), warning).details
     assert next(short_report.result(report)) == "Result: the model is trained, but its owners have no test images."
+    assert report.change.not_asked == report.not_compared == "the owners that train have no test images"
 
 
 @pytest.mark.slow
@@ -128,6 +138,11 @@ def test_a_site_is_warned_of_a_class_of_one_image_and_of_too_few_images_for_priv
     assert f"unless other sites make up for it, the class {ONE_FOLD}" in said("check", "site.yaml")
     site_in(tmp_path / "small", per_class=4, policy={"epsilon": 8})
     assert "may leave no test image at site" in said("check", "small/site.yaml")
+
+
+def test_a_site_without_test_images_is_not_advised_to_change_the_experiment(tmp_path):
+    site_in(tmp_path, per_class=1)
+    assert "to set one aside (add images of other patients or groups)" in said("check", "site.yaml")
 
 
 @pytest.mark.parametrize(

@@ -6,7 +6,7 @@ from itertools import compress
 import numpy as np
 
 from quorate.schemas.experiment import Experiment
-from quorate.schemas.review import ReviewCounts
+from quorate.schemas.review import Review, ReviewCounts
 from quorate.schemas.splits import FOLDS
 from quorate.schemas.untested import Cause, Gaps, SiteTest
 from quorate.workers.data.group_split import units_of
@@ -23,19 +23,25 @@ def site_test(owners: Owners, experiment: Experiment) -> SiteTest:
     return SiteTest(classes=owners.classes, review=review_counts(tested, ignores_split=only_scores), gaps=gaps)
 
 
-def review_counts(tested: Iterable[tuple[Images, Indices]], *, ignores_split: bool) -> ReviewCounts | None:
-    """Count what a review has done; None if that is not on record. tested: parts of one data set, with their tests.
+def review_counts(tested: Iterable[tuple[Images, Indices]], *, ignores_split: bool) -> ReviewCounts:
+    """Count what a review has done. tested: parts of one data set, with their tests.
 
     ignores_split: images that a given split keeps for training are tested too.
     """
     count = changed = left_out = 0
+    uncounted = False
     for images, indices in tested:
-        if images.has_uncounted_review:
-            return None
+        uncounted |= images.has_uncounted_review
         count += len(indices)
         changed += sum(images.corrected[i] for i in indices.tolist()) if images.corrected else 0
         left_out = images.dropped - (0 if ignores_split else images.dropped_from_training)  # the same in all parts
-    return ReviewCounts(tested=count, changed=changed, left_out=left_out)
+    return ReviewCounts(tested=count, changed=changed, left_out=left_out, uncounted=uncounted)
+
+
+def review_of(images: Images, scored: Indices) -> Review | None:
+    """Return what a review has done to images that are scored whatever their split; None if nothing."""
+    review = Review(**dict(review_counts([(images, scored)], ignores_split=True)))
+    return review if review.has_shaped_the_test else None
 
 
 def find_gaps(owners: Owners, *, has_earlier: bool = False, is_private: bool = False) -> Gaps:

@@ -9,6 +9,7 @@ from quorate.orchestrator.reports.html.confusion import taken_for
 from quorate.orchestrator.reports.html.data import Client, PageData
 from quorate.orchestrator.reports.html.drawing import is_informative
 from quorate.orchestrator.reports.plain_text import round_notes
+from quorate.orchestrator.reports.untested import marked
 from quorate.schemas.class_scores import ClassScores, weakest_first
 
 _NAMED = 20
@@ -26,9 +27,10 @@ class Table(NamedTuple):
 def classes(data: PageData) -> Table:
     """The classes that have test images, the weakest first."""
     mistaken, has_thresholds = taken_for(data.classes, data.confusion), any(c.threshold for c in data.classes)
+    unlearned = data.timeline.report.unlearned if data.timeline.report else ()
 
     def row(c: ClassScores) -> list[str]:
-        cells = [c.name, f"{c.images:,}", percent(c.zero_shot, ""), _recall(c)]
+        cells = [marked(c.name, unlearned), f"{c.images:,}", percent(c.zero_shot, ""), _recall(c)]
         cells += [percent(value, "") for value in (c.precision, c.f1, c.auc)]
         if t := c.threshold:
             cells += [share(t.probability), percent(t.recall, ""), percent(t.precision, "")]

@@ -10,7 +10,7 @@ from quorate.orchestrator.discovery.options import Option
 from quorate.orchestrator.discovery.reading import Choices
 from quorate.orchestrator.formatting import listed
 from quorate.orchestrator.storage import run_folder
-from quorate.orchestrator.use.adapting.check import checked
+from quorate.orchestrator.use.adapting.check import can_be_scored, checked
 from quorate.orchestrator.use.adapting.shares import class_shares
 from quorate.orchestrator.use.labelled.for_model import labelled_for
 from quorate.orchestrator.use.labelled.source import Labelled, model_names
@@ -23,6 +23,7 @@ from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.objective import IN_WORDS
 from quorate.schemas.validation_errors import suggestion
 from quorate.workers.data._scoring_split import learned_from
+from quorate.workers.data.split_gaps import review_of
 from quorate.workers.inference.adapter_file import Adapter, with_adaptation
 from quorate.workers.inference.classifier import Classifier, attached
 from quorate.workers.linear import few_labels
@@ -74,7 +75,7 @@ def adapt(
     on_stage("fitting and comparing the models")
     with one_thread(), torch.no_grad():
         labels = _as_labels(parent.classifier, features, y, labelled, len(classes))
-        check, tensors = _checked_fit(labels, _is_seen(parent, labelled), shares, classes)
+        check, tensors = _checked_fit(labels, labelled, _is_seen(parent, labelled), shares, classes)
         found = few_labels.answers(tensors, labels).argmax(dim=1)
     step = Adaptation(
         parent=parent.name,
@@ -99,11 +100,14 @@ def _shares(parent: Opened, labelled: Labelled, keep: Mapping[str, float] | None
 
 
 def _checked_fit(
-    labels: Labels, is_seen: torch.Tensor, shares: ClassShares | None, classes: tuple[str, ...]
+    labels: Labels, labelled: Labelled, is_seen: torch.Tensor, shares: ClassShares | None, classes: tuple[str, ...]
 ) -> tuple[AdaptationCheck | None, Tensors]:
     by_place = torch.tensor([shares.of.get(name, 0.0) for name in classes]) if shares else None
     keep = shares is not None and shares.kept
-    check, temperature = checked(labels, is_seen, by_place, keep=keep)
+    check, temperature = checked(labels, is_seen, by_place, keep=keep, classes=classes)
+    if check:
+        scored = can_be_scored(labels, is_seen).nonzero().flatten().numpy()
+        check = check.model_copy(update={"review": review_of(labelled.images, scored)})
     return check, few_labels.fit(labels, temperature=temperature, shares=by_place if keep else None)
 
 

@@ -1,11 +1,12 @@
 """Compares an adapted model with the original one and with the labels alone, by cross-validation over groups."""
 
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 import torch
 
-from quorate.orchestrator.formatting import counted, percent
+from quorate.orchestrator.formatting import counted, listed, percent
+from quorate.orchestrator.reports import reviews
 from quorate.orchestrator.use.adapting.shares import in_words
 from quorate.schemas._paired import Difference, difference, quantile
 from quorate.schemas.adaptation import Adaptation, AdaptationCheck
@@ -26,14 +27,20 @@ TOO_FEW = (
 
 
 def checked(
-    labels: Labels, is_seen: torch.Tensor, shares: torch.Tensor | None = None, *, keep: bool = False
+    labels: Labels,
+    is_seen: torch.Tensor,
+    shares: torch.Tensor | None = None,
+    *,
+    keep: bool = False,
+    classes: Sequence[str] = (),
 ) -> tuple[AdaptationCheck | None, float]:
     """The comparison, or None for too few images; and the temperature that the left-out images call for.
 
     is_seen: the images that the original model has learned from. They help to fit, but are not scored.
     shares: of the classes, as in `few_labels.fit`, for the plain accuracy. keep: whether the fits get them too.
+    classes: their names.
     """
-    is_scored = ~is_seen & _has_enough_of_class(labels)
+    is_scored = can_be_scored(labels, is_seen)
     scored = labels.take(is_scored)
     if len(set(scored.units.tolist())) < FEWEST_UNITS or len(set(scored.y.tolist())) < 2:
         return None, 1.0
@@ -49,10 +56,22 @@ def checked(
         None if shares is None else _gain(other, adapted, scored, weights * shares[scored.y])
         for other in (scored.logits, alone)
     )
+    unnamed = set(scored.y.tolist()) - set(adapted.argmax(dim=1).tolist()) if keep else set()
+    never_named = tuple(name for place, name in enumerate(classes) if place in unnamed)
     check = AdaptationCheck(
-        images=len(scored.y), given=given, alone=of_labels, plain_given=plain_given, plain_alone=plain_alone
+        images=len(scored.y),
+        given=given,
+        alone=of_labels,
+        plain_given=plain_given,
+        plain_alone=plain_alone,
+        never_named=never_named,
     )
     return check, temperature
+
+
+def can_be_scored(labels: Labels, is_seen: torch.Tensor) -> torch.Tensor:
+    """For each image, whether the comparison scores it."""
+    return ~is_seen & _has_enough_of_class(labels)
 
 
 def _has_enough_of_class(labels: Labels) -> torch.Tensor:
@@ -99,6 +118,7 @@ def verdict(step: Adaptation) -> Iterator[str]:
         yield TOO_FEW
         return
     measures = _measures(step.check)
+    yield from (f"{said[0].upper()}{said[1:]}." for said in reviews.warning(step.check.review, "accuracy"))
     if step.shares:
         yield f"The plain accuracy is for {in_words(step.shares)}."
     for place, other in enumerate(OTHERS):
@@ -107,6 +127,11 @@ def verdict(step: Adaptation) -> Iterator[str]:
             yield f"{findings['balanced accuracy'].capitalize()}."
         else:
             yield from (f"In {measure}, {finding}." for measure, finding in findings.items())
+    if step.check.never_named:
+        yield (
+            f"On the left-out images, the adapted model never names {listed(step.check.never_named, 5)}. "
+            "To find a rare class, adapt again without keeping the shares."
+        )
     if step.unlabelled:
         yield "The classes without images are not part of this comparison."
 

@@ -8,6 +8,7 @@ from numbers import Real
 from quorate.orchestrator import formatting
 from quorate.orchestrator.experiment.starting_model import folder_of
 from quorate.orchestrator.storage import run_folder
+from quorate.orchestrator.use.labelled.source import model_names
 from quorate.orchestrator.use.open_model import Opened
 from quorate.schemas.adaptation import Adaptation, ClassShares, ShareSource
 from quorate.schemas.errors import ConfigError
@@ -36,7 +37,9 @@ def class_shares(parent: Opened, labels: Sequence[str], keep: Mapping[str, float
     if not _is_uneven(counts.values()) and _is_uneven((in_run := _counts_of_run(parent, counts)).values()):
         counts, source = in_run, "run"
     if keep:
-        return ClassShares(of=_completed(keep, counts), source="user", kept=True)
+        has_unlabelled = any(name not in counts for name in parent.adapter.facts.classes)
+        named = _by_class(keep, list(counts))
+        return ClassShares(of=_completed(named, counts, has_unlabelled=has_unlabelled), source="user", kept=True)
     if _is_uneven(counts.values()) or (keep is not None and len(set(counts.values())) > 1):
         return ClassShares(of=_completed({}, counts), source=source, kept=keep is not None)
     return None
@@ -56,16 +59,31 @@ def _counts_of_run(parent: Opened, classes: Collection[str]) -> dict[str, int]:
     return {}
 
 
-def _completed(named: Mapping[str, float], counts: Mapping[str, int]) -> dict[str, float]:
-    """The classes that are not named divide the rest by their counts. Raises ConfigError."""
+def _by_class(named: Mapping[str, float], classes: Sequence[str]) -> dict[str, float]:
+    """The user's shares, with the classes spelled as the model does. Raises ConfigError."""
+    spelled, shares = model_names(map(str, named), classes), {}
     for name, share in named.items():
-        if name not in counts:
-            hint = f"name a class that has labelled images: {formatting.listed(list(counts), 5)}"
+        if (own := spelled.get(str(name))) is None:
+            hint = f"name a class that has labelled images: {formatting.listed(classes, 5)}"
             raise ConfigError(f"{name!r} has a share, but no image has that class", hint=hint)
         if not (isinstance(share, Real) and 0 < share < 1):
             raise ConfigError(f"the share of {name!r} is {share!r}, not between 0 and 1", hint="write 0.05 for 5 %")
+        if own in shares:
+            raise ConfigError(f"the class {own!r} has two shares", hint="name each class once")
+        shares[own] = share
+    return shares
+
+
+def _completed(
+    named: Mapping[str, float], counts: Mapping[str, int], *, has_unlabelled: bool = False
+) -> dict[str, float]:
+    """The classes that are not named divide the rest by their counts. Raises ConfigError.
+
+    has_unlabelled: the model has further classes. If all labelled ones are named, the rest belongs to those.
+    """
     rest, others = 1 - sum(named.values()), sum(count for name, count in counts.items() if name not in named)
-    if rest < 1e-9 if others else abs(rest) > ROUNDING:
+    misses_one = rest < -ROUNDING or (rest > ROUNDING and not has_unlabelled)
+    if rest < 1e-9 if others else misses_one:
         hint = "leave a part for the other classes" if others else "make them add up to 1, or leave one class out"
         raise ConfigError(f"the named shares add up to {1 - rest:g}", hint=hint)
     shares = {name: float(named.get(name) or rest * count / others) for name, count in counts.items()}

@@ -136,14 +136,16 @@ def with_listed_review(images: Images, data: Data) -> Images:
     """Return the images with the changes of a review, if its table is the data set itself."""
     if (table := listing_of(data)) is None:
         return images
+    rows: list[Row] = []
     with suppress(DataError):  # the data set may read it with options of its own
         rows = read_review(table, separator_for(images.classes, data)).rows
-        if any(row.original for row in rows):
-            changed = {row.key for row in rows if row.is_correction}
-            corrected = tuple(key in changed for key in file_keys(images.paths))
-            dropped = 0 if images.texts else sum(row.is_correction and not row.labels for row in rows)
-            return replace(images, corrected=corrected if any(corrected) else (), dropped=dropped)
-    return replace(images, has_uncounted_review=True)
+    emptied = [] if images.texts else [row for row in rows if not row.labels]
+    if not any(row.original for row in rows):  # without a record, a changed label looks like any other
+        return replace(images, has_uncounted_review=True, dropped=len(emptied))
+    changed = {row.key for row in rows if row.is_correction}
+    corrected = tuple(key in changed for key in file_keys(images.paths))
+    dropped = sum(row.is_correction for row in emptied)
+    return replace(images, corrected=corrected if any(corrected) else (), dropped=dropped)
 
 
 def unlisted_images(data: Data, paths: Sequence[Path]) -> Iterator[Finding]:
