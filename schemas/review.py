@@ -26,7 +26,9 @@ class Review(Frozen):
     changed: NonNegativeInt = Field(description="those with corrected labels")
     left_out: NonNegativeInt = Field(description="images removed before testing")
     uncounted: bool = Field(default=False, exclude_if=operator.not_, description="reviewed, but not fully counted")
-    unknown: tuple[str, ...] = Field((), exclude_if=operator.not_, description="sites (or `pool`) without counts")
+    unknown: tuple[str, ...] = Field(
+        default=(), exclude_if=operator.not_, description="sites (or `pool`) without counts"
+    )
 
     @property
     def has_shaped_the_test(self) -> bool:

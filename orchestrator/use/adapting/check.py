@@ -56,17 +56,20 @@ def checked(
         None if shares is None else _gain(other, adapted, scored, weights * shares[scored.y])
         for other in (scored.logits, alone)
     )
-    unnamed = set(scored.y.tolist()) - set(adapted.argmax(dim=1).tolist()) if keep else set()
-    never_named = tuple(name for place, name in enumerate(classes) if place in unnamed)
     check = AdaptationCheck(
         images=len(scored.y),
         given=given,
         alone=of_labels,
         plain_given=plain_given,
         plain_alone=plain_alone,
-        never_named=never_named,
+        never_named=_never_named(adapted, scored, classes) if keep else (),
     )
     return check, temperature
+
+
+def _never_named(logits: torch.Tensor, scored: Labels, classes: Sequence[str]) -> tuple[str, ...]:
+    unnamed = set(scored.y.tolist()) - set(logits.argmax(dim=1).tolist())
+    return tuple(name for place, name in enumerate(classes) if place in unnamed)
 
 
 def can_be_scored(labels: Labels, is_seen: torch.Tensor) -> torch.Tensor:

@@ -61,7 +61,7 @@ def _counts_of_run(parent: Opened, classes: Collection[str]) -> dict[str, int]:
 
 def _by_class(named: Mapping[str, float], classes: Sequence[str]) -> dict[str, float]:
     """The user's shares, with the classes spelled as the model does. Raises ConfigError."""
-    spelled, shares = model_names(map(str, named), classes), {}
+    spelled, shares = model_names(map(str, named), classes), dict[str, float]()
     for name, share in named.items():
         if (own := spelled.get(str(name))) is None:
             hint = f"name a class that has labelled images: {formatting.listed(classes, 5)}"
