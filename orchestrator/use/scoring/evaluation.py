@@ -11,7 +11,6 @@ from quorate.orchestrator.discovery.options import Option
 from quorate.orchestrator.discovery.reading import Choices
 from quorate.orchestrator.formatting import counted, listed, path_text
 from quorate.orchestrator.reports.html.file import _write
-from quorate.orchestrator.reports.reviews import POOL
 from quorate.orchestrator.use.labelled.for_model import labelled_for
 from quorate.orchestrator.use.labelled.source import Labelled, model_names
 from quorate.orchestrator.use.open_model import Opened
@@ -25,10 +24,9 @@ from quorate.schemas._scored import Evaluation, Gain, Seen
 from quorate.schemas.adapter import AdapterFacts
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.objective import THRESHOLD, UNKNOWN
-from quorate.schemas.review import Review
 from quorate.workers.data._scoring_split import learned_from
 from quorate.workers.data.label_matrix import label_matrix
-from quorate.workers.data.split_gaps import review_counts
+from quorate.workers.data.split_gaps import review_of
 from quorate.workers.inference._answer import Answer
 from quorate.workers.inference.classifier import Classifier, Unreadable
 
@@ -62,8 +60,9 @@ def evaluate(
         for model, classifier, answers in zip(models, classifiers, answered, strict=True)
     )
     found = _compared(first, others[0]) if others else first.evaluation
+    review = review_of(labelled.images, np.arange(len(labelled.images)))
     notes = (*found.notes, *chain(*map(_on_renames, models, renames)))
-    return found.model_copy(update={"options_of_run": str(added), "review": _review(labelled), "notes": notes})
+    return found.model_copy(update={"options_of_run": str(added), "review": review, "notes": notes})
 
 
 def _read(models: Sequence[Opened], source: Path, choices: Choices, site: Path | None) -> tuple[Labelled, Option]:
@@ -81,13 +80,6 @@ def _read(models: Sequence[Opened], source: Path, choices: Choices, site: Path |
 def _on_renames(model: Opened, renamed: Mapping[str, str]) -> Iterator[str]:
     if renamed:
         yield f"in the answers of {model.name}, {listed([f'{old} counts as {new}' for old, new in renamed.items()], 5)}"
-
-
-def _review(labelled: Labelled) -> Review | None:
-    counts = review_counts([(labelled.images, np.arange(len(labelled.images)))], ignores_split=True)
-    if counts is None:
-        return Review(tested=0, changed=0, left_out=0, unknown=(POOL,))
-    return Review(**dict(counts)) if counts.changed or counts.left_out else None
 
 
 def write_page(evaluation: Evaluation, path: Path) -> None:
