@@ -43,8 +43,9 @@ These are the [three questions](reports.md) with which every run ends, from the 
 """
 
 VERDICTS = """\
-A run says "helped" or "hurt" only if its interval excludes zero. With a few hundred images per owner, small
-differences stay undecided.
+A run says "helped" or "hurt" only if its interval excludes zero. With a few hundred images per owner, the intervals are
+wide. A difference of 5 points stayed undecided on the first question. So did one of 32 on the second, where rare
+classes have few images.
 """
 
 RECOMMENDED = f"""\

@@ -122,23 +122,23 @@ def error(found: Array, exact: Array, parts: int) -> float:
     return round(float((x - truth).norm() / (truth - truth.mean(dim=0)).norm()), 4)
 
 
-def compare(images: Path, folder: Path) -> Comparison:
+def compare(images: Path, folder: Path, *, with_peers: bool = True) -> Comparison:
     """Each way encodes the same files, in turn."""
     drawn = random.Random(0).sample(find_images([images])[0], FILES + CALIBRATING)
     paths, others = drawn[:FILES], drawn[FILES:]
     int8, fp32 = (OpenClip(OpenClip.Params.model_validate({**SIGLIP.params, "precision": p})) for p in ("int8", "fp32"))
     assert int8.image_variant == "int8"
     ways: dict[str, Encode] = {QUORATE: partial(ours, int8, folder), FP32: partial(ours, fp32, folder)}
-    ways |= peers(fp32, folder, others)
+    ways |= peers(fp32, folder, others) if with_peers else {}
     found, parts = {name: way(paths) for name, way in ways.items()}, 1 + len(inner_blocks(fp32).statistics)
     timed = {name: partial(way, paths) for name, way in ways.items()} | {PRODUCTS: products(fp32, FILES)}
     row = in_turn(f"{FILES} files of {images.name}", timed, REPETITIONS, time.process_time)
     return Comparison(**dict(row), errors={name: error(rows, found[FP32], parts) for name, rows in found.items()})
 
 
-def summary() -> str:
-    """The table in docs/measured-speed.md."""
-    row = Comparison.model_validate_json(FILE.read_text(encoding="utf-8"))
+def summary(file: Path = FILE) -> str:
+    """A table in docs/measured-speed.md."""
+    row = Comparison.model_validate_json(file.read_text(encoding="utf-8"))
     cells = [
         [name, f"{median(seconds) / FILES:.2f}", f"{1 / row.ratio(name):.2f}",
          f"{100 * row.errors[name]:.0f} %" if name in row.errors else ""]
@@ -149,13 +149,16 @@ def summary() -> str:
 
 @click.command(help=__doc__)
 @click.argument("images", type=IMAGES)
-def main(images: Path) -> None:
+@click.option("--to", type=click.Path(path_type=Path), default=FILE, help="Another file for the figures.")
+@click.option("--peers/--no-peers", "with_peers", default=True, help="Whether to measure the other runtimes too.")
+def main(images: Path, to: Path, with_peers: bool) -> None:
     os.environ |= {"OMP_NUM_THREADS": "1", "CUDA_VISIBLE_DEVICES": "", **WITHOUT_TELEMETRY}
     torch.set_num_threads(1)
     logs.setup("error")
     with tempfile.TemporaryDirectory() as folder:
-        FILE.write_text(compare(images, Path(folder)).model_dump_json(indent=1) + "\n", encoding="utf-8")
-    click.echo(summary())
+        found = compare(images, Path(folder), with_peers=with_peers)
+    to.write_text(found.model_dump_json(indent=1) + "\n", encoding="utf-8")
+    click.echo(summary(to))
 
 
 if __name__ == "__main__":

@@ -19,7 +19,6 @@ from quorate.orchestrator.export._self_check import _take_copied_modules
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.messages import ALL, _is_since
 from quorate.workers.data.owners import read_owners
-from quorate.workers.execution import worker
 from quorate.workers.execution._certifying import certifying_places, choosing_places
 from quorate.workers.inference.adapter_file import read_adapter
 from quorate.workers.methods.logistic import Logistic
@@ -253,5 +252,7 @@ def test_a_site_of_an_older_release_gets_a_model_that_it_can_read(tmp_path, monk
         return [name for name in outcome.tensors[ALL] if name.startswith("familiar.")]
 
     assert outlines("new")
-    monkeypatch.setattr(worker, "_is_since", lambda sender, minor: minor < 9 and _is_since(sender, minor))
+    monkeypatch.setattr(
+        "quorate.workers.execution.description._is_since", lambda sender, minor: minor < 9 and _is_since(sender, minor)
+    )
     assert not outlines("old")

@@ -13,7 +13,6 @@ from quorate.orchestrator.storage import run_folder
 from quorate.orchestrator.use.scoring import at_sites
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.messages import Manifest, to_loop
-from quorate.workers.execution import worker
 from tests.support.crashes import assert_survives_crashes
 from tests.support.findings import FINDINGS, LOGISTIC, Hospitals, draw, write_table
 from tests.support.site_federation import ledger_of
@@ -172,7 +171,7 @@ def test_a_small_number_of_images_without_a_label_does_not_leave_in_an_update(tm
 
 
 def test_a_worker_of_an_earlier_release_is_told_to_upgrade(tmp_path, monkeypatch):
-    monkeypatch.setattr(worker, "_is_since", lambda sender, minor: minor < 19)
+    monkeypatch.setattr("quorate.workers.execution.description._is_since", lambda sender, minor: minor < 19)
     assert "upgrade it to Quorate 0.19" in Hospitals(tmp_path, ALL_RECORD).run(**QUICK).report.reason
 
 

@@ -15,7 +15,7 @@ from quorate.orchestrator.storage import keys
 from quorate.schemas.errors import CodecError
 from quorate.schemas.messages import Description, knows_stacks
 from quorate.workers.codecs.raw import Raw
-from quorate.workers.execution import client_tasks, worker
+from quorate.workers.execution import client_tasks
 from quorate.workers.pipeline import Label
 from quorate.workers.tensors import metadata, pack, unpack
 from quorate.workers.update_stack import Row, open_stack, write_stack
@@ -81,7 +81,7 @@ def test_updates_that_are_needed_one_by_one_are_not_stacked(tmp_path, uploads, c
 
 
 def test_a_pool_that_does_not_say_that_it_stacks_gets_a_grant_for_each_client(tmp_path, uploads, monkeypatch):
-    monkeypatch.setattr(worker, "_is_since", lambda sender, minor: minor < 7)
+    monkeypatch.setattr("quorate.workers.execution.description._is_since", lambda sender, minor: minor < 7)
     run(together(tmp_path), tmp_path)
     assert len(uploads) == 8
 
@@ -189,7 +189,9 @@ def test_wrong_labels_are_a_codec_error(labels):
 
 
 def test_a_site_that_says_that_it_stacks_is_not_asked_to(tmp_path, monkeypatch):
-    monkeypatch.setattr(worker, "Description", lambda **facts: Description(**facts | {"stacks": True}))
+    monkeypatch.setattr(
+        "quorate.workers.execution.description.Description", lambda **facts: Description(**facts | {"stacks": True})
+    )
     monkeypatch.setattr(late_site, "ROUNDS", late_site.ROUNDS | {"versions": 1, "clients_per_task": 2})
     outcome = late_site.go(tmp_path, paint(tmp_path / "i"), broker=late_site.Broker(opens=0), method={"name": "fedavg"})
     assert [entry.accepted for entry in outcome.report.ledger.values()] == [1, 1, 1]

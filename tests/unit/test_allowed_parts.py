@@ -123,7 +123,7 @@ def test_a_worker_sends_no_new_field_or_metric(tmp_path, monkeypatch):
     def with_secret(model):
         return lambda **fields: with_new_field(model)(**fields, secret=1)
 
-    monkeypatch.setattr(worker, "Description", with_secret(Description))
+    monkeypatch.setattr("quorate.workers.execution.description.Description", with_secret(Description))
     monkeypatch.setattr(worker, "Manifest", with_secret(Manifest))
     monkeypatch.setattr(client_tasks, "finite", lambda metrics: {"accuracy": 0.5, "secret": 1.0})
     bench = Bench(tmp_path, site=site_in(tmp_path, policy={"per_class": False}))
