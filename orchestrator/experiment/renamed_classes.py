@@ -59,7 +59,7 @@ class Renames:
             now, is_hint = self._names[old]
             cause = f"the images of {old} are now labelled {some(now)}"
             if is_hint:
-                cause = f"what is left of {old} is now labelled {some(now)}; that is too little to show a rename"
+                cause = f"what is left of {old} is now labelled {some(now)}, which does not prove a rename"
             yield f"start_from: {cause}{self._outcome(old)}"
         if more := unclear[MOST_NAMED:]:
             yield f"start_from: the images of {some(more)} have other labels too, and the model keeps these classes"

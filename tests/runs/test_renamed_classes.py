@@ -215,6 +215,28 @@ def test_evaluate_translates_the_answers_of_the_earlier_model():
 
 
 @pytest.mark.slow
+def test_evaluate_follows_a_rename_for_images_that_have_the_old_name():
+    run("first")
+    move("blue", "navy")
+    move("amber", "gold")
+    run("second", start_from="first")
+    move("navy", "blue", files="000.png")
+    said = compared("second", "first")
+    assert "blue counts as navy" in said and "amber counts as gold" in said and "may be chance: +0.0" in said
+    move("navy", "blue")
+    said = compared("second", "first")
+    assert "navy counts as blue" in said and "amber counts as gold" in said and "lacks" not in said
+
+
+@pytest.mark.slow
+def test_evaluate_refuses_a_rename_that_an_experiment_would_keep_from_its_images():
+    first, _ = run("first"), run("second")
+    options = ("--against", "first", "--plugin", TOY, "--rename", "blue=navy")
+    refused = command("evaluate", "second", str(first.folder / "experiment.yaml"), *options)
+    assert "says how its images are read" in str(refused.exception)
+
+
+@pytest.mark.slow
 def test_evaluate_compares_unrelated_models_on_what_both_know_or_as_renamed():
     run("first")
     move("blue", "navy")

@@ -15,7 +15,7 @@ from quorate.orchestrator.storage import keys
 from quorate.schemas.errors import CodecError
 from quorate.schemas.messages import Description, knows_stacks
 from quorate.workers.codecs.raw import Raw
-from quorate.workers.execution import client_tasks
+from quorate.workers.execution import client_tasks, description
 from quorate.workers.pipeline import Label
 from quorate.workers.tensors import metadata, pack, unpack
 from quorate.workers.update_stack import Row, open_stack, write_stack
@@ -81,7 +81,7 @@ def test_updates_that_are_needed_one_by_one_are_not_stacked(tmp_path, uploads, c
 
 
 def test_a_pool_that_does_not_say_that_it_stacks_gets_a_grant_for_each_client(tmp_path, uploads, monkeypatch):
-    monkeypatch.setattr("quorate.workers.execution.description._is_since", lambda sender, minor: minor < 7)
+    monkeypatch.setattr(description, "_is_since", lambda sender, minor: minor < 7)
     run(together(tmp_path), tmp_path)
     assert len(uploads) == 8
 

@@ -73,8 +73,11 @@ def _read(models: Sequence[Opened], source: Path, choices: Choices, site: Path |
         of_models = [old for model in models for old in asked_of(model, choices.classes)] if models[1:] else []
         if not (unused := model_names(choices.classes, of_models)):
             raise
-    classes = {old: new for old, new in choices.classes.items() if old not in unused}
-    return labelled_for(models, source, replace(choices, classes=classes), site)
+        classes = {old: new for old, new in choices.classes.items() if old not in unused}
+        labelled, added = labelled_for(models, source, replace(choices, classes=classes), site)
+        if model_names(unused, labelled.images.classes):  # the images have it too, and could not be renamed
+            raise
+        return labelled, added
 
 
 def _on_renames(model: Opened, renamed: Mapping[str, str]) -> Iterator[str]:

@@ -60,12 +60,22 @@ def renames_of(
 ) -> dict[str, str]:
     """Return the new names of a model's classes in a comparison. classes: of the images. asked: with `--rename`."""
     renamed = asked_of(model, asked) if models[1:] else {}
-    for later in models:
-        recorded = _recorded(model.adapter.facts, later)
-        given_up = recorded.keys() - set(later.adapter.facts.classes)
-        if not model_names(classes, list(given_up)):  # otherwise the images still have the old names
-            renamed = recorded | renamed
+    for other in models:
+        forward, backward = _recorded(model.adapter.facts, other), _recorded(other.adapter.facts, model)
+        followed = {old: new for old, new in forward.items() if not _has_only_old_name(classes, old, new, other)}
+        undone = {
+            new: old
+            for old, new in backward.items()
+            if _has_only_old_name(classes, old, new, model) and list(backward.values()).count(new) == 1
+        }
+        renamed = followed | undone | renamed
     return renamed
+
+
+def _has_only_old_name(classes: Sequence[str], old: str, new: str, later: Opened) -> bool:
+    """Whether the images still have a name that the later model has given up, and lack its new one."""
+    is_given_up = old not in later.adapter.facts.classes
+    return is_given_up and bool(model_names(classes, [old])) and not model_names(classes, [new])
 
 
 def asked_of(model: Opened, asked: Mapping[str, str]) -> dict[str, str]:
