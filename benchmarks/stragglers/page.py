@@ -19,6 +19,14 @@ HEADS = [
     "bytes ratio",
     "goal",
 ]
+IN_WORDS = {
+    "healthy": "nothing",
+    "slow": "one site is slow",
+    "dies-in-training": "one site dies in the training",
+    "dies-at-scoring": "one site dies at the last scoring",
+    "off": "one site is off from the start",
+    "slow-lines": "masks, and 10 Mbit/s per site",
+}
 LEGEND = (
     "The time is from `submit` to the printed result; `run` is the time in the report, without starting Python. "
     "Each cell has the median run of this checkout, and in brackets that of the other release. With a dead site, the "
@@ -35,6 +43,15 @@ def page(results: Mapping[str, Measured]) -> str:
         origins.setdefault(f"{setting}. {place(measured.where)}", []).append(name)
     notes = [f"- {', '.join(names)}: {origin}" for origin, names in origins.items()]
     return "\n".join([table(HEADS, [row(CASES[name], m) for name, m in found.items()]), LEGEND, "", *notes])
+
+
+def summary(results: Mapping[str, Measured]) -> str:
+    """The table in docs/benchmarks.md."""
+    rows = []
+    for case in (case for case in CASES.values() if case.name in results):
+        time, _, versions, megabytes, accuracy, _, _ = _cells(case, results[case.name].releases[0].typical)
+        rows.append([f"`{case.method or 'logistic'}`", IN_WORDS[case.trouble], time, versions, megabytes, accuracy])
+    return table(["method", "what happens", "time", "versions", "MB", "accuracy"], rows)
 
 
 def row(case: Case, measured: Measured) -> list[str]:
