@@ -31,7 +31,8 @@ def test_the_docs_show_the_stored_accuracy_and_memory() -> None:
 
 def test_the_docs_show_the_stored_speed_and_accuracy_of_int8() -> None:
     page = (Path(__file__).parents[2] / "docs" / "measured-speed.md").read_text(encoding="utf-8")
-    assert all(table.strip() in page for table in (int8.summary(), *precisions.summary()))
+    on_avx512 = int8.summary(int8.FILE.with_name("int8_avx512.json"))
+    assert all(table.strip() in page for table in (int8.summary(), on_avx512, *precisions.summary()))
 
 
 def test_int8_loses_at_most_0_3_points_on_average_and_1_on_any_set() -> None:
