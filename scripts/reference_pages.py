@@ -1,7 +1,7 @@
 """The references of two files, made from their schemas: site.yaml and report.json."""
 
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import Any, get_args
 
 from pydantic import BaseModel
@@ -41,8 +41,8 @@ report = json.loads(Path("runs/demo/report.json").read_text(encoding="utf-8"))
 print(report["status"], report["accuracy"]["mean"])
 ```
 
-Accuracies are shares from 0 to 1, and null means that nobody has measured one. Many keys are left out while they are
-empty. Later releases may add keys, so ignore those that you do not know.
+Accuracies and other scores are shares from 0 to 1, and null means that nobody has measured one. Many keys are left out
+while they are empty. Later releases may add keys, so ignore those that you do not know.
 """
 
 RANKING = """\
@@ -85,21 +85,26 @@ TYPES = {"array": "list", "object": "mapping", "string": "text"}
 def pages() -> dict[str, str]:
     """The text of each page, by its path below docs/."""
     site = "\n".join([SITE, *key_list._site_sections()])
-    report = "\n".join([REPORT, *map(_section, _models(Report, without=Ranking))])
+    in_report = _models(Report, without=[Ranking])
+    report = "\n".join([REPORT, *map(_section, in_report)])
+    ranking = "\n".join([RANKING, *map(_section, _models(Ranking, without=in_report))])
+    for model in in_report:
+        anchor = f"#{model.__name__.lower()}"
+        ranking = ranking.replace(f"({anchor})", f"(report-json.md{anchor})")
     found = {
         "reference/site-yaml.md": site,
         "reference/report-json.md": report.replace("(#ranking)", "(report-ranking.md)"),
-        "reference/report-ranking.md": "\n".join([RANKING, *map(_section, _models(Ranking))]),
+        "reference/report-ranking.md": ranking,
     }
     return {path: f"{text.rstrip()}\n\n{GENERATED}\n" for path, text in found.items()}
 
 
-def _models(top: type[BaseModel], without: type[BaseModel] | None = None) -> list[type[BaseModel]]:
-    """The model and all that it contains, each once. without: a model that has a page of its own."""
+def _models(top: type[BaseModel], without: Sequence[type[BaseModel]]) -> list[type[BaseModel]]:
+    """The model and all that it contains, each once. without: the models that another page describes."""
     found = [top]
     for model in found:
         inner = (part for field in model.model_fields.values() for part in _models_in(field.annotation))
-        found += [part for part in dict.fromkeys(inner) if part not in (*found, without)]
+        found += [part for part in dict.fromkeys(inner) if part not in (*found, *without)]
     return found
 
 
@@ -117,7 +122,7 @@ def _section(model: type[BaseModel]) -> str:
         meaning = model.model_fields[key.name].description or key.meaning or MEANINGS.get(prefix + key.name, "")
         rows.append(f"`{key.name}` | {_type(fields[key.name])} | {_linked(meaning) or '|'}")
     head = "## Keys of the file" if model is Report else f"## {model.__name__}\n\n{_linked(introduction(model))}"
-    return "\n".join([head.rstrip(), "", *rows, ""])
+    return "\n".join([head.rstrip(), "", *rows, ""]).replace(", 0 to 1", "")  # the introduction gives that range
 
 
 def _type(field: dict[str, Any]) -> str:
