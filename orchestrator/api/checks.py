@@ -150,7 +150,7 @@ def _what_leaves(site: SiteData, owners: Owners) -> Iterator[str]:
     named = f"the domains {', '.join(domains)}" if domains else "no domain"
     yield f"names that runs learn: the classes and owners above, and {named}"
     if _announcement.is_announcing(site.policy):
-        yield "after joining, this site tells the coordinator its classes before any run"
+        yield "before any run, this site tells the coordinator its classes, and whether an image can have several"
     yield "what leaves this site in a run:"
     yield from (f"- {item}" for item in _exposure.may_leave(site))
     yield from (f"- the images themselves, to {url} (if the experiment names it)" for url in site.endpoints)

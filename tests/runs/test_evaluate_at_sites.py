@@ -19,6 +19,7 @@ from quorate.schemas.errors import PluginError, RunFailed
 from quorate.schemas.experiment import Experiment
 from quorate.workers.governance.approvals import Approvals
 from tests.support.mini_clip import mini
+from tests.support.patients import write_csv
 from tests.support.site_federation import TOY, Federation, command, ledger_of
 from tests.support.toys import experiment, paint
 
@@ -181,3 +182,11 @@ def test_an_approved_evaluation_cannot_become_a_training():
     """The hash that an owner approves leaves out the rounds."""
     with pytest.raises(ValidationError, match=r"rounds\.versions: 0"):
         experiment(start_from="model", evaluate={"all_images": True, "alone": False}, rounds=ROUNDS)
+
+
+@pytest.mark.slow
+def test_the_result_says_what_a_review_at_a_site_has_changed(trained, connect, tmp_path):
+    images = paint(tmp_path / "north" / "images", domains=("flat",)) / "flat"
+    write_csv("north/fixed.csv", "path,label", [(images / "blue/000.png", "green"), (images / "amber/000.png", "")])
+    connect(data={"params": {"root": "images"}, "corrections": "fixed.csv"})
+    assert "a review has changed the labels of 1 of 59 tested images, and left out 1 of the images" in ask(trained)

@@ -248,6 +248,18 @@ def test_evaluate_compares_unrelated_models_on_what_both_know_or_as_renamed():
 
 
 @pytest.mark.slow
+def test_evaluate_gives_no_gain_if_the_models_share_no_class():
+    first = run("first")
+    for old, new in (("amber", "gold"), ("blue", "navy"), ("green", "lime")):
+        move(old, new)
+    second = run("second")
+    move("navy", "blue")
+    found = quorate.evaluate(second, "images", against=first)
+    assert found.other and found.gain is None and found.unseen_gain is None
+    assert "No image has a class that both models know" in compared("second", "first")
+
+
+@pytest.mark.slow
 def test_listed_classes_decide_the_order_and_whether_the_old_name_stays():
     first = run("first")
     move("blue", "navy")

@@ -46,6 +46,18 @@ def test_a_class_of_one_patient_is_not_called_never_found():
 
 
 @pytest.mark.slow
+def test_tables_mark_a_class_that_cannot_be_tested_and_explain_the_mark():
+    boats_and_fish()
+    draw("data/south/star", 20, 10)
+    quorate.run(experiment(BY_PATIENT), name="first", verbose=False)
+    quorate.run(experiment(BY_PATIENT, start_from="first"), name="later", verbose=False)
+    said("report", "later", "--html", "later.html")
+    text, page = said("report", "later", "--verbose"), Path("later.html").read_text(encoding="utf-8")
+    assert "star *" in text and "boat *" not in text and "recall in % (* cannot be tested)" in text
+    assert "star *" in page and "boat *" not in page and "A class with * " in page
+
+
+@pytest.mark.slow
 @pytest.mark.parametrize("copies", [1, 4])
 def test_a_class_of_one_picture_cannot_be_tested(copies):
     boats_and_fish()
