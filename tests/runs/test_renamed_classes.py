@@ -247,6 +247,78 @@ def test_evaluate_compares_unrelated_models_on_what_both_know_or_as_renamed():
         assert "On all images, the difference may be chance: +0.0" in said and "lacks" not in said
 
 
+def merge():
+    move("amber", "green", prefix="amber-")
+
+
+def shift():
+    move("blue", "navy")
+    move("amber", "blue")
+
+
+def exchange():
+    shift()
+    move("navy", "amber")
+
+
+def assert_both_right(model, other, images, **options):
+    """Return the notes. The toy models are right on every image, so a mistake comes from the names."""
+    found = quorate.evaluate(model, images, against=other, **options)
+    assert (found.accuracy, found.other.accuracy, found.gain.accuracy.value) == (1, 1, 0), found.notes
+    assert not found.lacking and not found.other.lacking
+    return " ".join(found.notes)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("change", [merge, shift, exchange])
+def test_evaluate_follows_a_change_from_the_common_ancestor_and_for_images_of_either_time(change):
+    first, sibling = run("first"), run("sibling", start_from="first")
+    shutil.copytree("images", "old")
+    change()
+    changed = run("changed", start_from="first")
+    for earlier in (first, sibling):
+        notes = assert_both_right(changed, earlier, "images") + assert_both_right(earlier, changed, "old")
+        assert notes.count("the models mean different classes by amber, blue") == 2 * (change is exchange)
+        if change is not exchange:
+            assert_both_right(earlier, changed, "images")
+            assert_both_right(changed, earlier, "old")
+
+
+@pytest.mark.slow
+def test_evaluate_takes_names_from_between_two_runs_and_both_names_of_a_class():
+    first = run("first")
+    move("blue", "navy")
+    run("second", start_from="first")
+    shutil.copytree("images", "between")
+    move("navy", "sea")
+    third = run("third", start_from="second")
+    assert "in the answers of first@3, blue counts as navy" in assert_both_right(third, first, "between")
+    move("sea", "blue", files="00[0-4].png")
+    assert "in the images, sea counts as blue" in assert_both_right(first, third, "images")
+
+
+@pytest.mark.slow
+def test_evaluate_merges_the_answers_of_an_unrelated_model_as_asked():
+    first = run("first")
+    shutil.copytree("images", "old")
+    merge()
+    fresh = run("fresh")
+    for images in ("images", "old"):
+        notes = assert_both_right(fresh, first, images, rename={"amber": "green"})
+        assert "in the answers of first@3, amber counts as green" in notes
+    found = quorate.evaluate(first, "old", against=first, rename={"amber": "blue", "blue": "amber"})
+    assert "both models have amber, blue, so --rename changes only the images' labels, and no answers" in found.notes
+
+
+@pytest.mark.slow
+def test_evaluate_keeps_a_new_class_apart_from_the_one_that_had_its_name():
+    first = run("first")
+    move("blue", "navy")
+    add("blue", (250, 0, 250))
+    found = quorate.evaluate(run("second", start_from="first"), "images", against=first)
+    assert found.other.lacking == ("blue",) and found.gain.accuracy.value == 0
+
+
 @pytest.mark.slow
 def test_evaluate_gives_no_gain_if_the_models_share_no_class():
     first = run("first")
@@ -306,6 +378,8 @@ def test_one_of_several_labels_is_renamed_with_its_threshold():
     assert second.details.ranking.earlier.mean.sign == 0
     (event,) = (e for e in read_journal(second.folder) if e.event == "continued")
     assert event.facts["thresholds"]["comet"] == starting_model.read(first.adapter_file).facts.thresholds[-1]
+    found = quorate.evaluate(first, file, against=second)
+    assert {c.name for c in found.scores.classes} == {*others, "comet"} and not found.lacking
     with_labels("fewer", others)
     more = with_labels("more", [*others, "comet"], start_from="fewer").details
     assert more.change.added == ("comet",) and more.ranking.earlier.mean.sign == 0

@@ -19,7 +19,7 @@ from quorate.orchestrator.use.scoring.columns import split_by
 from quorate.orchestrator.use.scoring.intervals import Mask
 from quorate.orchestrator.use.scoring.scores import Answers, calibration, confusion, mistakes, scores
 from quorate.orchestrator.use.scoring.seen import record_of
-from quorate.orchestrator.use.scoring.shared_names import Translated, asked_of, renames_of
+from quorate.orchestrator.use.scoring.shared_names import Translated, asked_of, with_shared_names
 from quorate.schemas._scored import Evaluation, Gain, Seen
 from quorate.schemas.adapter import AdapterFacts
 from quorate.schemas.errors import ConfigError, DataError
@@ -48,7 +48,7 @@ def evaluate(
     by: columns to split the scores by. site: the site.yaml whose records tell what was trained on.
     """
     labelled, added = _read(models, source, choices, site)
-    renames = [renames_of(model, models, labelled.images.classes, choices.classes) for model in models]
+    labelled, renames = with_shared_names(models, labelled, choices.classes)
     classifiers = [_fitting(model.classifier, own, labelled) for model, own in zip(models, renames, strict=True)]
     labelled = _with_known_labels(labelled, classifiers)
     for name in by:
@@ -61,8 +61,7 @@ def evaluate(
     )
     found = _compared(first, others[0]) if others else first.evaluation
     review = review_of(labelled.images, np.arange(len(labelled.images)))
-    notes = (*found.notes, *chain(*map(_on_renames, models, renames)))
-    return found.model_copy(update={"options_of_run": str(added), "review": review, "notes": notes})
+    return found.model_copy(update={"options_of_run": str(added), "review": review})
 
 
 def _read(models: Sequence[Opened], source: Path, choices: Choices, site: Path | None) -> tuple[Labelled, Option]:
@@ -70,19 +69,14 @@ def _read(models: Sequence[Opened], source: Path, choices: Choices, site: Path |
     try:
         return labelled_for(models, source, choices, site)
     except (ConfigError, DataError):
-        of_models = [old for model in models for old in asked_of(model, choices.classes)] if models[1:] else []
-        if not (unused := model_names(choices.classes, of_models)):
+        of_models = [old for model in models for old in asked_of(model, choices.classes, models)]
+        if not (models[1:] and (unused := model_names(choices.classes, of_models))):
             raise
         classes = {old: new for old, new in choices.classes.items() if old not in unused}
         labelled, added = labelled_for(models, source, replace(choices, classes=classes), site)
         if model_names(unused, labelled.images.classes):  # the images have it too, and could not be renamed
             raise
         return labelled, added
-
-
-def _on_renames(model: Opened, renamed: Mapping[str, str]) -> Iterator[str]:
-    if renamed:
-        yield f"in the answers of {model.name}, {listed([f'{old} counts as {new}' for old, new in renamed.items()], 5)}"
 
 
 def write_page(evaluation: Evaluation, path: Path) -> None:
