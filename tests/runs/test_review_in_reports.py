@@ -78,9 +78,15 @@ def test_random_labels_without_those_that_a_review_doubts_do_not_pass_unnoticed(
 
 
 def test_a_table_without_its_record_counts_as_a_review_even_without_emptied_rows():
-    rows = [(file, file.parent.name, 0) for file in boats_and_fish()]
-    data = {"name": "csv", "params": {"file": write_csv("looked.csv", "path,label,suspicion", rows)}}
+    rows = [(file, file.parent.name, "", 0) for file in boats_and_fish()]
+    data = {"name": "csv", "params": {"file": write_csv("looked.csv", "path,label,suggestion,suspicion", rows)}}
     assert UNCOUNTED in reviews.warning(Review(**dict(counts_of(data))))[0]
+
+
+def test_a_column_of_the_user_that_is_called_suspicion_is_no_review():
+    rows = [(file, file.parent.name, "high") for file in boats_and_fish()]
+    data = {"name": "csv", "params": {"file": write_csv("mine.csv", "path,label,suspicion", rows)}}
+    assert counts_of(data) == ReviewCounts(tested=12, changed=0, left_out=0)
 
 
 @pytest.mark.slow

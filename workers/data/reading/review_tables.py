@@ -121,7 +121,8 @@ def separator_for(classes: Sequence[str], data: Data) -> str:
 def review_columns(file: Path) -> list[str]:
     """Return the columns of a table that a review has written, and none for any other file."""
     with suppress(DataError):
-        if file.suffix.lower() == ".csv" and "suspicion" in (header := _opened(file)[0]):
+        header = _opened(file)[0] if file.suffix.lower() == ".csv" else []
+        if "suspicion" in header and ("suggestion" in header or CHECKED in header):
             return header
     return []
 
