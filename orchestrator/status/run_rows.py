@@ -24,6 +24,7 @@ class Row:
     """A run, with the mean and the worst score of its clients at the last version that was evaluated.
 
     lacks_owners: it has no report yet, and its timeline says that these scores are of fewer owners.
+    scored_version: it has no report yet, and these scores are of this version.
     """
 
     run: RunTimeline
@@ -31,6 +32,7 @@ class Row:
     remark: str
     measure: Measure = "accuracy"
     lacks_owners: bool = False
+    scored_version: int | None = None
 
     @property
     def is_partial(self) -> bool:

@@ -5,7 +5,6 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field, replace
-from itertools import islice
 from math import isclose
 from pathlib import Path
 
@@ -161,7 +160,8 @@ class Snapshots:
         run = shortened(catalog.timeline(name), catalog.short_names(name))
         if row.run.report is None and (mean := row.scores[0]) is not None:
             scored = (r for r in reversed(run.rounds) if isclose(mean, r.mean or 0) or isclose(mean, r.score or 0))
-            row = replace(row, lacks_owners=any(round_.left_out for round_ in islice(scored, 1)))
+            if round_ := next(scored, None):
+                row = replace(row, lacks_owners=bool(round_.left_out), scored_version=round_.version)
         return Detail(row, run, grid_of(run))
 
 

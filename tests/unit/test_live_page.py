@@ -129,6 +129,14 @@ def test_what_sites_say_stays_text() -> None:
     assert "<img" not in page and page.count("&lt;img src=x&gt;") == 7
 
 
+@pytest.mark.parametrize(("scored", "is_named"), [(1, True), (2, False), (None, False)])
+def test_an_accuracy_of_an_earlier_version_names_that_version(scored: int | None, is_named: bool) -> None:
+    run = run_of({"counted": ["a"]}, {"counted": ["a"]}, {})
+    row = Row(run, (0.5, 0.25), "", scored_version=scored)
+    page = render(replace(snapshot_of(run), details=[Detail(row, run, grid_of(run))]), NOW)
+    assert ("accuracy, mean in version 1" in page, "accuracy, mean in" in page) == (is_named, is_named)
+
+
 def test_old_or_partial_data_are_called_that_and_give_no_all_clear() -> None:
     fresh = snapshot_of(run_of({"counted": ["a"]}))
     assert "Nobody has to act" in render(fresh, NOW) and "were last read" not in render(fresh, NOW)
