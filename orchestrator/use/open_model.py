@@ -85,7 +85,7 @@ def open_file(file: Path, wanted: Wanted, check: Check | None = None) -> Opened:
         check(adapter.facts)
     with site_weights(wanted):
         model = _classifier(adapter, file.parent, wanted)
-    return Opened(model, adapter, file, wanted, tuple(_notes_on_choice(model, wanted)), tuple(_notes(model)))
+    return Opened(model, adapter, file, wanted, tuple(_notes_on_choice(model, wanted)), tuple(_notes(model, wanted)))
 
 
 def site_weights(wanted: Wanted) -> AbstractContextManager[None]:
@@ -146,7 +146,7 @@ def threshold_notes(facts: AdapterFacts, wanted: Wanted) -> Iterator[str]:
     yield f"this model has no thresholds, so a label needs over 50 %, which a rare one seldom reaches; {cure}"
 
 
-def _notes(model: Classifier) -> Iterator[str]:
+def _notes(model: Classifier, wanted: Wanted) -> Iterator[str]:
     facts = model.facts
     if facts.adaptations:
         return
@@ -162,7 +162,10 @@ def _notes(model: Classifier) -> Iterator[str]:
             f"a new logistic run without privacy, on {FEWEST_IMAGES} training images and {FEWEST_DISTANCES} validation "
             "images or patients, with all sites on 0.9 or later"
         )
-        needs = "one class per image" if facts.objective == "multi_label" else needs
+        if facts.objective == "multi_label":
+            needs = "one class per image"
+        elif wanted.group == VISITORS and not facts.group:
+            needs = "the main model, so leave out --variant"
         yield f"this model has no flag for unfamiliar images (that needs {needs})"
     if facts.doubt and facts.doubt.why_no_promise:
         yield f"this model is unsure of every image: {facts.doubt.why_no_promise}"

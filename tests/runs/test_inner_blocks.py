@@ -27,6 +27,7 @@ from quorate.workers.models.small import Small
 from tests.support.crashes import assert_survives_crashes
 from tests.support.export_formats import assert_export_as_recorded
 from tests.support.mini_clip import save_with_inner_blocks
+from tests.support.site_federation import command
 from tests.support.small_runs import SYNC, small
 
 CLASSES = {"across": (1, 0), "down": (0, 1), "checked": (1, 1)}
@@ -161,6 +162,11 @@ def test_whatever_needs_only_the_embedding_finds_it_in_the_cache_with_the_same_b
     quorate.load(first.folder, group="visitors").predict(paths)
     later = run(model=model(inner_blocks=False), start_from=str(first.folder), **briefly)
     assert later.details.encodes == 0 and later.zero_shot == narrow.zero_shot
+
+
+def test_the_model_for_visitors_is_not_promised_a_flag_by_a_new_run(wide):
+    said = command("predict", str(wide.folder), str(next(Path("images").rglob("*.png"))), "--variant", "visitors")
+    assert "no flag for unfamiliar images (that needs the main model, so leave out --variant)" in said.stderr
 
 
 def test_masks_give_the_same_model(wide):
