@@ -1,4 +1,4 @@
-"""What a few labels give a new owner: a table of docs/measured-training.md, and docs/images/new-site.png.
+"""What a few labels give a new owner: two tables of docs/measured-training.md, and docs/images/new-site.png.
 
 A hash divides each owner's images into two halves. The labels come from the first, on which the settings of
 `quorate adapt` were chosen. All figures are from the second.
@@ -6,7 +6,7 @@ A hash divides each owner's images into two halves. The labels come from the fir
 
 import zlib
 from collections import defaultdict
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import chdir
 from dataclasses import dataclass
 from pathlib import Path
@@ -21,10 +21,10 @@ from matplotlib.figure import Figure
 
 import quorate
 from benchmarks import markdown
-from benchmarks.photos import experiments
+from benchmarks.photos.experiments import LAST_ONLY
 from benchmarks.photos.plot import ALONE, GREY, JOINT
 from quorate.infra import logs
-from quorate.schemas.experiment import Experiment
+from quorate.orchestrator.use.adapting.check import checked
 from quorate.workers.inference.classifier import Classifier
 from quorate.workers.linear import few_labels
 from quorate.workers.linear.few_labels import Labels
@@ -32,6 +32,8 @@ from quorate.workers.linear.few_labels import Labels
 PER_CLASS, DRAWS = (0, 1, 2, 5, 10), 20
 ADAPTED, FROM_ZERO_SHOT, LABELS_ALONE = "the others' model, adapted", "zero-shot, adapted", "the labels alone"
 COLOURS = {ADAPTED: JOINT, FROM_ZERO_SHOT: GREY, LABELS_ALONE: ALONE}
+SHARE, PER_CLASS_WITH_SHARE = 0.05, 5
+WITH_SHARE = ("the original model", "adapted", "adapted with `--share`")
 PICTURE = Path(__file__).parents[2] / "docs" / "images" / "new-site.png"
 
 Scores = dict[tuple[str, int], float]
@@ -54,25 +56,33 @@ def main(sets: tuple[Path, ...], picture: Path) -> None:
     """Each of SETS is a folder OWNER/CLASS/IMAGE."""
     logs.set_up_library()
     with TemporaryDirectory(prefix="quorate-bench-") as folder, chdir(folder):
-        found = {images.name: measure(images) for images in sets}
+        sites = {images.name: [new_site(images, owner) for owner in _owners(images)] for images in sets}
+    found = {name: measure(own) for name, own in sites.items()}
     rows = [[f"`{name}`", model, *_cells(scores, model)] for name, scores in found.items() for model in COLOURS]
     click.echo(markdown.table(["set", "labels per class", *map(str, PER_CLASS)], rows))
+    rows = [[f"`{name}`", *_cells_with_share(own)] for name, own in sites.items()]
+    click.echo(markdown.table(["set", *WITH_SHARE], rows))
     draw(found, picture)
 
 
-def measure(images: Path) -> Scores:
-    """The means over the owners, each of which is held out in turn, and over the draws of their labels."""
+def _owners(images: Path) -> list[str]:
+    return sorted(path.name for path in images.iterdir() if path.is_dir())
+
+
+def measure(sites: Sequence[NewSite]) -> Scores:
+    """The means over the owners, and over the draws of their labels."""
     found, random = defaultdict(list), np.random.default_rng(0)
-    for cell in experiments.visitors([images]):
-        for key, score in scores_of(new_site(images, cell.experiment), random):
+    for site in sites:
+        for key, score in scores_of(site, random):
             found[key].append(score)
     return {key: fmean(scores) for key, scores in found.items()}
 
 
-def new_site(images: Path, experiment: Experiment) -> NewSite:
-    assert experiment.data is not None
-    (owner,) = experiment.data.hold_out
-    result = quorate.run(experiment, verbose=False)
+def new_site(images: Path, owner: str) -> NewSite:
+    """Train without this owner, with what `quorate init` writes."""
+    rounds = dict.fromkeys(("in_flight", "quorum", "floor"), len(_owners(images)) - 1)
+    experiment = quorate.init(images, verbose=False)
+    result = quorate.run(experiment, data={"hold_out": [owner]}, rounds=rounds, evaluate=LAST_ONLY, verbose=False)
     files = sorted((images / owner).glob("*/*"))
     is_test = [zlib.crc32(file.relative_to(images).as_posix().encode()) % 2 == 1 for file in files]
     trained, zero_shot = (
@@ -99,6 +109,30 @@ def scores_of(site: NewSite, random: np.random.Generator) -> Iterator[tuple[tupl
                 trust = 0.0 if model == LABELS_ALONE else few_labels.TRUST
                 tensors, test = few_labels.fit(labels.take(is_labelled), trust=trust), labels.take(site.is_test)
                 yield (model, count), balanced_accuracy(few_labels.answers(tensors, test), test.y)
+
+
+def with_rare_class(site: NewSite, rare: int, random: np.random.Generator) -> list[tuple[float, float]]:
+    """For each model of WITH_SHARE, the plain accuracy if this class is rare, and the recall of that class."""
+    labels, test = site.trained.take(drawn(site, PER_CLASS_WITH_SHARE, random)), site.trained.take(site.is_test)
+    is_present = test.y.bincount(minlength=test.classes) > 0
+    shares = is_present * (1 - SHARE) / (is_present.sum() - 1)
+    shares[rare] = SHARE
+    _, temperature = checked(labels, torch.zeros_like(labels.y, dtype=torch.bool), shares, keep=True)
+    fits = (few_labels.fit(labels), few_labels.fit(labels, temperature=temperature, shares=shares))
+    scores = []
+    for logits in (test.logits, *(few_labels.answers(tensors, test) for tensors in fits)):
+        is_right = (logits.argmax(dim=1) == test.y).float()
+        recalls = test.y.bincount(is_right, test.classes) / test.y.bincount(minlength=test.classes).clamp(min=1)
+        scores.append((float(shares @ recalls), float(recalls[rare])))
+    return scores
+
+
+def _cells_with_share(sites: Sequence[NewSite]) -> list[str]:
+    """Each class of each owner is rare in turn."""
+    random = np.random.default_rng(0)
+    cases = [(site, rare) for site in sites for rare in site.trained.y[site.is_test].unique().tolist()]
+    means = np.mean([with_rare_class(site, rare, random) for site, rare in cases for _ in range(DRAWS)], axis=0)
+    return [f"{100 * accuracy:.1f} ({100 * recall:.0f})" for accuracy, recall in means]
 
 
 def drawn(site: NewSite, count: int, random: np.random.Generator) -> torch.Tensor:
