@@ -67,8 +67,8 @@ PURPOSES = {
 }
 
 INDEX = """\
-A method decides what the owners train, and how the orchestrator merges their updates. If each of your images has one
-class, keep `logistic`, which `quorate init` writes. It [reaches the accuracy of pooled data](photos.md) without tuning.
+A method decides what the owners train, and how the orchestrator merges their updates. For classes or labels, keep
+`logistic`, which `quorate init` writes. It [reaches the accuracy of pooled data](photos.md) without tuning.
 
 To try another method on your own experiment, change one key and compare the runs:
 

@@ -18,9 +18,9 @@ INTRODUCTION = f"""\
 # All methods on photographs
 
 This page compares methods and privacy on six of the [sets of photographs](photos.md#the-sets-of-the-published-figures).
-All of them get the embedding of `{experiments.BACKBONE}`, without inner blocks. Otherwise each run is
-the experiment that `quorate init` writes. Figures are the owners' mean test accuracy in percent.
-`make bench-photos SETS=FOLDER` writes this page.
+All of them get the embedding of `{experiments.BACKBONE}`, without inner blocks. Unlike the
+default, the runs have [a fixed split, fp32 and 20 rounds](photos.md#with-a-fixed-split). Figures are the owners'
+mean test accuracy in percent. `make bench-photos SETS=FOLDER` writes this page.
 
 *Alone* and *pooled* are scikit-learn's logistic regression on the features of one owner or of all, with the run's
 split. Validation accuracy chooses its C from five values.
