@@ -130,7 +130,7 @@ def with_rare_class(site: NewSite, rare: int, random: np.random.Generator) -> li
 def _cells_with_share(sites: Sequence[NewSite]) -> list[str]:
     """Each class of each owner is rare in turn."""
     random = np.random.default_rng(0)
-    cases = [(site, rare) for site in sites for rare in site.trained.y[site.is_test].unique().tolist()]
+    cases = [(site, rare) for site in sites for rare in sorted(set(site.trained.y[site.is_test].tolist()))]
     means = np.mean([with_rare_class(site, rare, random) for site, rare in cases for _ in range(DRAWS)], axis=0)
     return [f"{100 * accuracy:.1f} ({100 * recall:.0f})" for accuracy, recall in means]
 
