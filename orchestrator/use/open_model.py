@@ -165,7 +165,7 @@ def _notes(model: Classifier, wanted: Wanted) -> Iterator[str]:
         if facts.objective == "multi_label":
             needs = "one class per image"
         elif wanted.group == VISITORS and not facts.group:
-            needs = "the main model, so leave out --variant"
+            needs = "the main model; the one for visitors never has it"
         yield f"this model has no flag for unfamiliar images (that needs {needs})"
     if facts.doubt and facts.doubt.why_no_promise:
         yield f"this model is unsure of every image: {facts.doubt.why_no_promise}"

@@ -278,8 +278,8 @@ def test_evaluate_follows_a_change_from_the_common_ancestor_and_for_images_of_ei
     changed = run("changed", start_from="first")
     for earlier in (first, sibling):
         notes = assert_both_right(changed, earlier, "images") + assert_both_right(earlier, changed, "old")
-        assert notes.count("the models mean different classes by amber, blue") == 2 * (change is exchange)
-        if change is not exchange:
+        assert notes.count("the models mean different classes by") == 2 * (change is not merge)
+        if change is merge:
             assert_both_right(earlier, changed, "images")
             assert_both_right(changed, earlier, "old")
 
@@ -308,6 +308,27 @@ def test_evaluate_merges_the_answers_of_an_unrelated_model_as_asked():
         assert "in the answers of first@3, amber counts as green" in notes
     found = quorate.evaluate(first, "old", against=first, rename={"amber": "blue", "blue": "amber"})
     assert "both models have amber, blue, so --rename changes only the images' labels, and no answers" in found.notes
+
+
+@pytest.mark.slow
+def test_evaluate_follows_an_asked_rename_of_a_class_that_a_run_has_renamed():
+    first = run("first")
+    shutil.copytree("images", "old")
+    move("blue", "navy")
+    assert_both_right(first, run("second", start_from="first"), "old", rename={"blue": "sea"})
+
+
+@pytest.mark.slow
+def test_evaluate_merges_no_answers_for_renames_that_shift_the_labels():
+    first = run("first")
+    for folder in Path().glob("images/*/green"):
+        shutil.move(folder, f"green-{folder.parent.name}")
+    fewer = run("fewer")
+    for folder in Path().glob("green-*"):
+        shutil.move(folder, f"images/{folder.name.removeprefix('green-')}/grey")
+    move("blue", "green")
+    found = quorate.evaluate(first, "images", against=fewer, rename={"green": "blue", "grey": "green"})
+    assert found.accuracy == 1 and not found.lacking
 
 
 @pytest.mark.slow

@@ -84,7 +84,7 @@ class _Model:
         """Return its classes by their present names, and by those that they had in this run."""
         earlier = {old: self.answers[new] for old, new in self.history.get(run, {}).items() if new in self.answers}
         present = {name: name for name in self.answers.values()}
-        return {name: (self.who, own) for name, own in (present | earlier).items()}
+        return {name: (self.who, own) for name, own in {**self.answers, **present, **earlier}.items()}
 
     def renames(self, names: Mapping[Class, str]) -> dict[str, str]:
         """Return the shared names of those of its classes that have another one."""
@@ -103,9 +103,9 @@ def with_shared_names(
     labels = tuple(dict.fromkeys((*labelled.images.classes, *labelled.images.recorded)))
     histories = [renames_since(model) for model in models]
     ancestor = next((run for run in histories[FIRST] if run in histories[OTHER]), "")
-    on_record = {old for history in histories for old in history.get(ancestor, ())}
-    asked = {old: new for old, new in asked.items() if old not in on_record}
-    first, other = (_Model.of(who, models, asked, histories[who]) for who in (FIRST, OTHER))
+    on_record = {pair for history in histories for pair in history.get(ancestor, {}).items()}
+    asked = dict(pair for pair in asked.items() if pair not in on_record)
+    first, other = (_Model.of(who, models, asked, _back_to(ancestor, histories[who])) for who in (FIRST, OTHER))
 
     classes = [*((IMAGES, label) for label in labels), *first.naming().values(), *other.naming().values()]
     links = [*_links_of_models(first.naming(ancestor), other.naming(ancestor)), *_links_of_labels(labels, first, other)]
@@ -125,13 +125,22 @@ def with_shared_names(
 
 
 def asked_of(model: Opened, asked: Mapping[str, str], models: Sequence[Opened]) -> dict[str, str]:
-    """Return the renames for a model's answers. It keeps a class that all models have, if it has the new name too."""
+    """Return the renames for a model's answers.
+
+    If it has the new name too, the rename is a merge. That is meant only for the images if all models have the old
+    name, or if another rename gives it to other images, as with `1=0` and `2=1`.
+    """
     known = model.adapter.facts.classes
     return {
         own: model_names([asked[old]], known).get(asked[old], asked[old])
         for old, own in model_names(asked, known).items()
-        if not (_has(model, asked[old]) and all(_has(other, old) for other in models))
+        if not (_has(model, asked[old]) and (old in asked.values() or all(_has(other, old) for other in models)))
     }
+
+
+def _back_to(ancestor: str, history: History) -> History:
+    runs = list(history)
+    return {run: history[run] for run in runs[: runs.index(ancestor) + 1]} if ancestor else history
 
 
 def _has(model: Opened, name: str) -> bool:
@@ -143,10 +152,9 @@ def _links_of_models(one: Naming, other: Naming) -> Iterator[tuple[Class, Class]
 
 
 def _links_of_labels(labels: Sequence[str], first: _Model, other: _Model) -> Iterator[tuple[Class, Class]]:
-    """Each label with its class. The naming that knows most labels decides, and in a tie that of the first model."""
+    """Each label with its class. The present names of the first model come first, and earlier names last."""
     earlier = (model.naming(run) for model in (first, other) for run in model.history)
     meanings = [_meanings(labels, naming) for naming in (first.naming(), other.naming(), *earlier)]
-    meanings.sort(key=len, reverse=True)
     return (((IMAGES, label), found) for label, found in ChainMap(*meanings).items())
 
 
@@ -190,10 +198,10 @@ def _on_renames(place: str, renamed: Mapping[str, str]) -> Iterator[str]:
 def _on_unclear_labels(
     labels: Sequence[str], first: _Model, other: _Model, names: Mapping[Class, str]
 ) -> Iterator[str]:
-    """After two classes have exchanged their names, the labels do not show which model's names they are."""
+    """If a name has passed to another class, the labels do not show which model's names they are."""
     one, two = (_meanings(labels, model.naming()) for model in (first, other))
     unclear = sorted(label for label in one.keys() & two.keys() if names[one[label]] != names[two[label]])
-    if unclear and len(one) == len(two):
+    if unclear:
         yield (
             f"the models mean different classes by {listed(unclear, 5)}; the images are taken to have the names of "
             f"{first.name} (if they have those of {other.name}, name that model first)"
